@@ -86,6 +86,7 @@ pub const FACTS: &[Fact] = &[
     gpus::TEMPERATURES,
     gpus::DURATIONS,
     gpus::USERS,
+    gpus::DRIVER_MEMORY,
     physical_cores::FACT,
     drain::DETAILS,
     custom::PRINTED,

@@ -21,7 +21,7 @@ pub(super) const FACT: Fact =
     Fact::optional(NUMBER, Kind::Metadata, FIELDS, |bytes| read(bytes).is_some(), is_urgent_change);
 
 const FIELDS: &[Field] = &[
-    Field::new("swap_used_bytes", "SWAPPED", "swap space in use", Unit::Bytes, |host| {
+    Field::new("swap_used_bytes", "SWAPPED", "swap space in use, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(from_host(host).and_then(|space| space.swap_used))
     })
     .shown_in(Section::Memory, "Swap used")

@@ -48,8 +48,8 @@ impl Devices {
         let is_granted = |gpu: &&Gpu| granted & (1 << gpu.slot) != 0;
         let first = slots.iter().find(is_granted)?;
         let same_vendor = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
-        // CUDA has no numbers for MIG instances, and may skip cards that it cannot use.
-        let needs_uuids = same_vendor().any(|gpu| gpu.mig || gpu.unusable.is_some() || gpu.free.is_none());
+        // CUDA has no numbers for MIG instances, may skip cards that it cannot use, and renumbers under MPS.
+        let needs_uuids = same_vendor().any(|gpu| gpu.mig || gpu.mps || gpu.unusable.is_some() || gpu.free.is_none());
         let key = |gpu: &Gpu| match gpu.driver_index {
             Some(card) if gpu.mig => {
                 let instance = slots[..gpu.slot].iter().filter(|other| other.driver_index == Some(card)).count();
@@ -198,6 +198,13 @@ mod tests {
     fn mig_instances_are_selected_by_uuid() {
         let by_uuid = devices(GpuVendor::Nvidia, true);
         assert_eq!(run(&by_uuid, &["echo $CUDA_VISIBLE_DEVICES $PEERMON_GPUS 'it!'"]), "MIG-b,GPU-e 0,3 it!\n");
+    }
+
+    #[test]
+    fn gpus_under_mps_are_selected_by_uuid() {
+        let slots = [(0, 1), (1, 3)].map(|(slot, card)| Gpu { driver_index: Some(card), mps: true, ..gpu(slot) });
+        let devices = Devices::from_slots(&slots, 0b10, false).unwrap();
+        assert_eq!(run(&devices, &["echo $CUDA_VISIBLE_DEVICES"]), "GPU-e\n");
     }
 
     #[test]

@@ -32,6 +32,10 @@ pub struct LocalMachine {
     pub(super) sys: PathBuf,
     /// `/usr/share`
     pub(super) share: PathBuf,
+    /// `/dev`
+    pub(super) dev: PathBuf,
+    /// `/usr/lib/wsl/lib`, where WSL 2 mounts the libraries of the Windows GPU driver.
+    pub(super) wsl_lib: PathBuf,
     pub(super) slice: Slice,
     /// Whether these are the real directories rather than mocks.
     pub(super) is_real: bool,
@@ -39,7 +43,7 @@ pub struct LocalMachine {
 
 impl LocalMachine {
     /// The machine whose `/proc` is at `proc`. A mock `/proc` also holds the other directories, as `etc`, `run`,
-    /// `sysfs` and `share`.
+    /// `sysfs`, `share`, `dev` and `wsl`.
     #[must_use]
     pub fn new(proc: &Path, slice: Slice) -> Self {
         let is_real = proc == Path::new("/proc");
@@ -50,6 +54,8 @@ impl LocalMachine {
             run: dir("/run", "run"),
             sys: dir("/sys", "sysfs"),
             share: dir("/usr/share", "share"),
+            dev: dir("/dev", "dev"),
+            wsl_lib: dir("/usr/lib/wsl/lib", "wsl"),
             slice,
             is_real,
         }

@@ -29,7 +29,7 @@ pub struct GpuRow {
     pub mig: bool,
     /// Total memory.
     pub memory_total_bytes: Option<u64>,
-    /// Memory in use, rounded up.
+    /// Memory that programs use, rounded up.
     pub memory_used_bytes: Option<u64>,
     /// Utilisation.
     pub utilization_percent: Option<u8>,
@@ -82,6 +82,7 @@ impl GpuRow {
             (None, state, reason) => (state, reason.or(gpu.asleep.then_some("asleep"))),
         };
         let state_seconds = gpu.state_seconds.filter(|_| state == gpu.state());
+        let memory_used_bytes = gpu.memory_used_bytes();
         Self {
             host: host.name.to_string(),
             index: gpu.index,
@@ -89,7 +90,7 @@ impl GpuRow {
             model: gpu.model,
             mig: gpu.mig,
             memory_total_bytes: gpu.memory_total_bytes,
-            memory_used_bytes: gpu.memory_total_bytes.zip(gpu.memory_free_bytes).map(|(total, free)| total - free),
+            memory_used_bytes,
             utilization_percent: gpu.utilization_percent,
             temperature_celsius: gpu.temperature_celsius,
             state,

@@ -25,7 +25,7 @@ use crate::facts::{DriverFault, GpuState, Gpus, HostFacts};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::sensors::LocalMachine;
-use crate::sensors::gpu::{self, FreeRule, KnownCards};
+use crate::sensors::gpu::{self, FreeRule, GpuReader, KnownCards};
 
 /// The time between readings while GPUs are in use or in demand.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,8 +39,12 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The least time between readings, however many are requested.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A driver that takes longer has hung. Without nvidia-persistenced, initialisation alone takes seconds.
+/// A driver that takes longer has hung.
 const READING_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The additional time for each NVIDIA card. Without nvidia-persistenced, initialising one takes up to 3 s, and a
+/// reading through `nvidia-smi` does so three times.
+const TIMEOUT_PER_CARD: Duration = Duration::from_secs(9);
 
 /// The bounds of the exponential backoff after a reader has failed.
 const RETRY_MIN: Duration = Duration::from_secs(60);
@@ -64,8 +68,9 @@ pub(super) fn run_reader_loop(
     thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| request_sender.send(())));
     let mut idle = IdleTimer { last_active: (!exit_if_idle).then(clock::now) };
     let mut is_requested = false;
+    let mut reader = GpuReader::default();
     loop {
-        let gpus = gpu::read_all(machine, rule, settings.gpu_integrated.unwrap_or(false));
+        let gpus = reader.read_all(machine, rule, settings.gpu_integrated.unwrap_or(false));
         console.print(&(serde_json::to_string(&gpus).expect("plain data serialises") + "\n"))?;
         if idle.has_expired(clock::now(), is_requested || gpus.list.iter().any(|gpu| gpu.state() == GpuState::Busy)) {
             return Ok(Exit::Success);
@@ -154,9 +159,11 @@ impl Supervisor<'_> {
     fn run_reader(&mut self, exit_if_idle: bool) -> io::Result<ReaderExit> {
         let mut reader = self.start_reader(exit_if_idle)?;
         let mut input = reader.stdin.take().expect("stdin is piped");
+        let card_count = u8::try_from(gpu::nvidia_card_count(self.machine)).unwrap_or(u8::MAX);
+        let timeout = ACTIVE_INTERVAL + READING_TIMEOUT + TIMEOUT_PER_CARD * u32::from(card_count);
         let (mut last_reading_at, mut was_requested, mut is_forwarded) = (clock::now(), false, false);
         loop {
-            let remaining = (ACTIVE_INTERVAL + READING_TIMEOUT).checked_sub(clock::now().since(last_reading_at));
+            let remaining = timeout.checked_sub(clock::now().since(last_reading_at));
             match remaining.and_then(|remaining| self.events.recv_timeout(remaining).ok()) {
                 Some(Event::Request) => {
                     // If the write fails, the reader is exiting and `Closed` follows.

@@ -79,13 +79,13 @@ fn authority(request: &Parts) -> Result<Option<Authority>, Reply> {
     Ok(request.uri.authority().cloned().or(header))
 }
 
-/// The short and fully qualified forms of `name`. They come from local files, so startup never waits for DNS.
+/// The short, fully qualified and mDNS forms of `name`. They come from local files, so startup never waits for DNS.
 fn local_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     fn tokens(line: &str) -> Vec<&str> {
         line.split(['#', ';']).next().unwrap_or_default().split_whitespace().collect()
     }
     let short = name.split('.').next().unwrap_or(name);
-    let mut names = vec![name.to_owned(), short.to_owned()];
+    let mut names = vec![name.to_owned(), short.to_owned(), format!("{short}.local")];
     for line in hosts.lines().map(tokens) {
         if line.iter().skip(1).any(|alias| alias.eq_ignore_ascii_case(name)) {
             names.extend(line[1..].iter().map(|alias| (*alias).to_owned()));
@@ -108,10 +108,10 @@ mod tests {
         let hosts = "10.0.0.1 node1.lab.example node1 # old.example\n10.0.0.2 node2.lab.example node2\n";
         let names = local_names("node1", hosts, "search cs.example\n");
         let access = Access { networks: NetworkList::new(Vec::new()), names };
-        for host in ["node1", "NODE1.lab.example.", "node1.cs.example", "127.0.0.1", "[::1]"] {
+        for host in ["node1", "NODE1.lab.example.", "node1.cs.example", "node1.local", "127.0.0.1", "[::1]"] {
             assert!(access.is_local_name(host), "{host}");
         }
-        for host in ["node2", "old.example", "node1.evil.example", "node1.lab.example.evil.example"] {
+        for host in ["node2", "node2.local", "old.example", "node1.evil.example", "node1.lab.example.evil.example"] {
             assert!(!access.is_local_name(host), "{host}");
         }
     }

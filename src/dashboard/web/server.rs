@@ -30,8 +30,9 @@ const CONNECTIONS_MAX: usize = 1_200;
 /// The time that a client has to send its request and read the response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Limits on a request's head. Browsers send about 20 headers in 2 kB.
-const HEAD_BYTES_MAX: usize = 8 << 10;
+/// Limits on a request's head. Browsers send about 20 headers in 2 kB, plus the cookies of every site on this host
+/// and its domain, at up to 4 KiB each.
+const HEAD_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 64;
 
 /// An agent check sends one host name and a newline.

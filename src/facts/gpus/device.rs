@@ -14,6 +14,9 @@ pub struct Gpu {
     pub memory_total_bytes: Option<u64>,
     /// Unused memory.
     pub memory_free_bytes: Option<u64>,
+    /// Memory that the driver keeps for itself, which is neither free nor used by programs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_driver_bytes: Option<u64>,
     /// The share of the driver's last sample period in which the GPU was working.
     pub utilization_percent: Option<u8>,
     /// The number of users with compute processes on it; 6 means 6 or more.
@@ -33,6 +36,9 @@ pub struct Gpu {
     pub vendor: GpuVendor,
     /// Whether it is a MIG instance.
     pub mig: bool,
+    /// Whether NVIDIA's Multi-Process Service runs on its host, which can renumber the devices.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub mps: bool,
     /// Whether it uses system memory instead of its own.
     pub unified_memory: bool,
     /// Whether a job has reserved it.
@@ -73,6 +79,13 @@ impl Gpu {
             (None, false, Some(false)) => GpuState::Busy,
             (None, false, None) => GpuState::Unknown,
         }
+    }
+
+    /// The memory that programs use.
+    #[must_use]
+    pub fn memory_used_bytes(&self) -> Option<u64> {
+        let not_free = self.memory_total_bytes?.saturating_sub(self.memory_free_bytes?);
+        Some(not_free.saturating_sub(self.memory_driver_bytes.unwrap_or(0)))
     }
 
     /// The memory size that the card is sold with, which drivers understate.
@@ -123,7 +136,7 @@ impl GpuVendor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GpuUnusable {
-    /// The driver returns errors for it or no longer lists it.
+    /// The driver returns errors for it, no longer lists it, or reports that it needs a reset or replacement.
     Failed = 1,
     /// MIG mode is enabled, but no instance has been created.
     NoMigInstances = 2,

@@ -11,12 +11,16 @@ pub(super) const NUMBER: u32 = 30;
 const VENDOR: u8 = 0x0f;
 const MIG: u8 = 0x10;
 const UNIFIED_MEMORY: u8 = 0x20;
+const MPS: u8 = 0x40;
 const NO_INDEX: u8 = u8::MAX;
 
 pub(super) fn write(gpus: &[Gpu], omitted: usize, metadata: &mut OptionalFacts) {
     let mut runs: Vec<[u8; 3]> = Vec::new();
     for gpu in gpus {
-        let flags = gpu.vendor as u8 | (u8::from(gpu.mig) * MIG) | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY);
+        let flags = gpu.vendor as u8
+            | (u8::from(gpu.mig) * MIG)
+            | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY)
+            | (u8::from(gpu.mps) * MPS);
         let index = gpu.driver_index.unwrap_or(NO_INDEX);
         match runs.last_mut() {
             Some([len, run_flags, first]) if *run_flags == flags && nth_index(flags, *first, *len) == index => {
@@ -46,6 +50,7 @@ pub(super) fn apply(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
     for (gpu, (flags, index)) in gpus.iter_mut().zip(slots(metadata.get(NUMBER).unwrap_or_default())) {
         gpu.vendor = GpuVendor::ALL.get(usize::from(flags & VENDOR)).copied().unwrap_or(gpu.vendor);
         gpu.mig = flags & MIG != 0;
+        gpu.mps = flags & MPS != 0;
         gpu.unified_memory = flags & UNIFIED_MEMORY != 0;
         gpu.driver_index = (index != NO_INDEX).then_some(index);
     }

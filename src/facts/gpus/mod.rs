@@ -8,6 +8,7 @@
 
 mod details;
 mod device;
+mod driver_memory;
 mod layout;
 mod models;
 mod publisher;
@@ -72,6 +73,7 @@ pub(super) const USAGE: Fact = Fact::optional(
 pub(super) const MODELS: Fact = metadata_fact::<{ models::SHORT }>(|bytes| models::read_short(bytes).is_some());
 pub(super) const LAYOUT: Fact = metadata_fact::<{ layout::NUMBER }>(layout::is_valid);
 pub(super) const EXACT_MODELS: Fact = metadata_fact::<{ models::EXACT }>(|bytes| models::read_exact(bytes).is_some());
+pub(super) const DRIVER_MEMORY: Fact = metadata_fact::<{ driver_memory::NUMBER }>(|bytes| bytes.len() <= GPUS_MAX);
 
 pub(super) const STATUS: Fact = Fact::optional(
     details::STATUS,
@@ -88,7 +90,8 @@ pub(super) const DURATIONS: Fact =
 pub(super) const USERS: Fact = display_only_fact(details::USERS, |bytes| details::read_users(bytes).is_some());
 
 /// The facts that the sensor process supplies.
-pub(super) const SENSOR_FACTS: &[Fact] = &[USAGE, MODELS, STATUS, LAYOUT, EXACT_MODELS, TEMPERATURES, USERS];
+pub(super) const SENSOR_FACTS: &[Fact] =
+    &[USAGE, MODELS, STATUS, LAYOUT, EXACT_MODELS, TEMPERATURES, USERS, DRIVER_MEMORY];
 
 /// A fact in the host metadata, which is sent again whenever it changes.
 const fn metadata_fact<const NUMBER: u32>(is_valid: fn(&[u8]) -> bool) -> Fact {
@@ -184,6 +187,7 @@ impl Gpus {
     fn decode(report: &OptionalFacts, metadata: &OptionalFacts) -> Option<Self> {
         let mut list = models::read(metadata)?;
         layout::apply(metadata, &mut list);
+        driver_memory::apply(metadata, &mut list);
         let usage = usage::Usage::from_report(report);
         let mut next_index = [0; GpuVendor::ALL.len()];
         for (slot, gpu) in list.iter_mut().enumerate() {
@@ -203,6 +207,7 @@ impl Gpus {
         }
         models::write(list, &mut facts.metadata_facts);
         layout::write(list, omitted.len(), &mut facts.metadata_facts);
+        driver_memory::write(list, &mut facts.metadata_facts);
         usage::write(self.trouble, list, &mut facts.report_facts);
         details::write_status(list, 0, &mut facts.report_facts);
         if self.trouble.is_none() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use super::{GPUS_MAX, Gpu, GpuVendor, Gpus};
+use super::{GPUS_MAX, Gpu, GpuUnusable, GpuVendor, Gpus};
 use crate::model::HostView;
 use crate::model::parse::size;
 
@@ -225,15 +225,16 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
     end.is_some()
 }
 
-/// Lists the usable GPUs of `hosts`, as in `8 x A100 (40G), 2 x T4 (16G)`. Empty if there are none.
+/// Lists the GPUs of `hosts`, as in `8 x A100 (40G), 2 x T4 (16G, compute disabled)`. Empty if there are none.
 #[must_use]
 pub fn gpu_inventory<'a>(hosts: impl IntoIterator<Item = &'a HostView>) -> String {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for gpu in
-        hosts.into_iter().filter_map(Gpus::from_host).flat_map(|gpus| gpus.list).filter(|gpu| gpu.unusable.is_none())
-    {
-        let size = gpu.nominal_memory_bytes().map(|bytes| format!(" ({}G)", bytes >> 30)).unwrap_or_default();
-        *counts.entry(gpu.model + &size).or_default() += 1;
+    let gpus = hosts.into_iter().filter_map(Gpus::all_slots).flat_map(|gpus| gpus.list);
+    for gpu in gpus.filter(|gpu| gpu.unusable != Some(GpuUnusable::Integrated)) {
+        let size = gpu.nominal_memory_bytes().map(|bytes| format!("{}G", bytes >> 30));
+        let notes: Vec<&str> = size.as_deref().into_iter().chain(gpu.unusable.map(GpuUnusable::as_str)).collect();
+        let name = if notes.is_empty() { gpu.model } else { format!("{} ({})", gpu.model, notes.join(", ")) };
+        *counts.entry(name).or_default() += 1;
     }
     counts.iter().map(|(model, count)| format!("{count} x {model}")).collect::<Vec<_>>().join(", ")
 }

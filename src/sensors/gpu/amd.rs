@@ -21,11 +21,12 @@ pub(super) fn is_discrete(card: &Path) -> bool {
 }
 
 /// sysfs has no APU flag, and the firmware sets the size of an APU's "VRAM". But the driver reports a memory vendor,
-/// memory load, PCIe counters or a product name only for cards.
+/// memory load, PCIe counters, a product name or a fan only for cards.
 fn is_integrated(device: &Path) -> bool {
     let is_board = ["mem_busy_percent", "pcie_bw"].iter().any(|file| device.join(file).exists())
         || read_text(&device.join("mem_info_vram_vendor")).is_some_and(|vendor| vendor != "unknown")
-        || read_text(&device.join("product_name")).is_some();
+        || read_text(&device.join("product_name")).is_some()
+        || entries(&device.join("hwmon")).any(|hwmon| hwmon.join("pwm1").exists());
     !is_board && device.join("mem_info_gtt_total").exists()
 }
 

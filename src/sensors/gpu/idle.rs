@@ -9,7 +9,7 @@ use crate::os::process::processes::user_name;
 use crate::sensors::machine::LocalMachine;
 
 /// Graphics processes that hold more than this are an application, not just a desktop.
-const DESKTOP_BYTES_MAX: u64 = 2 << 30;
+pub(super) const DESKTOP_BYTES_MAX: u64 = 2 << 30;
 
 /// What a desktop is assumed to hold if the driver does not attribute memory to processes.
 const DESKTOP_BYTES_ASSUMED: u64 = 1 << 30;
@@ -38,7 +38,7 @@ impl Default for FreeRule {
 /// What a driver reports about the use of one GPU.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Activity {
-    /// The ids of its compute processes.
+    /// The ids of its compute processes, without those of a desktop.
     pub compute: Option<Vec<u32>>,
     pub graphics: Graphics,
     /// Allocated memory, without what the driver keeps for itself.

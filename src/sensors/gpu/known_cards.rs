@@ -54,7 +54,9 @@ fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> CardSlots {
     let identity = |gpu: &Gpu| Gpu {
         model: gpu.model.clone(),
         memory_total_bytes: gpu.memory_total_bytes,
+        memory_driver_bytes: gpu.memory_driver_bytes,
         mig: gpu.mig,
+        mps: gpu.mps,
         unified_memory: gpu.unified_memory,
         card_uuid: gpu.card_uuid.clone(),
         driver_index: current.and_then(|card| card[0].driver_index),

@@ -10,6 +10,7 @@ mod kfd;
 mod known_cards;
 mod nvidia;
 mod nvml;
+mod processes;
 mod smi;
 
 use std::fs;
@@ -32,14 +33,27 @@ pub fn has_any_gpu(machine: &LocalMachine) -> bool {
     has_discrete_gpu(machine) || drm_cards(machine).iter().any(|card| amd::is_card(card))
 }
 
-/// All GPUs, grouped by vendor and in each vendor's device order.
+/// The number of NVIDIA cards on the PCI bus. Wakes no card.
 #[must_use]
-pub fn read_all(machine: &LocalMachine, rule: FreeRule, use_integrated: bool) -> Gpus {
-    let cards = drm_cards(machine);
-    let mut gpus = nvidia::read_all(machine, rule);
-    gpus.list.extend(amd::read_all(machine, &cards, rule, use_integrated));
-    gpus.list.extend(cards.iter().filter_map(|card| intel::read_card(machine, card, rule)));
-    gpus
+pub fn nvidia_card_count(machine: &LocalMachine) -> usize {
+    nvidia::bound_devices(machine).len()
+}
+
+/// Takes readings, and keeps NVIDIA's library initialised between them.
+#[derive(Debug, Default)]
+pub struct GpuReader {
+    nvidia: nvidia::Driver,
+}
+
+impl GpuReader {
+    /// All GPUs, grouped by vendor and in each vendor's device order.
+    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeRule, use_integrated: bool) -> Gpus {
+        let cards = drm_cards(machine);
+        let mut gpus = self.nvidia.read_all(machine, rule);
+        gpus.list.extend(amd::read_all(machine, &cards, rule, use_integrated));
+        gpus.list.extend(cards.iter().filter_map(|card| intel::read_card(machine, card, rule)));
+        gpus
+    }
 }
 
 fn drm_cards(machine: &LocalMachine) -> Vec<PathBuf> {

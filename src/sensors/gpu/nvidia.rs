@@ -1,10 +1,14 @@
 //! NVIDIA GPUs: finds the cards on the PCI bus and reads them through NVML, or else through `nvidia-smi`.
 
+use std::env;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use nvml_wrapper::Nvml;
 use nvml_wrapper::error::NvmlError;
 
-use super::{FreeRule, entries, is_asleep, mark_asleep, nvml, read_number, read_value, smi};
+use super::processes::MPS_NAME;
+use super::{FreeRule, entries, is_asleep, mark_asleep, nvml, read_number, read_text, read_value, smi};
 use crate::facts::{DriverFault, Gpu, GpuUnusable, Gpus};
 use crate::sensors::machine::{LocalMachine, read};
 use crate::sensors::procfs::Memory;
@@ -14,34 +18,79 @@ const PCI_CLASS_DISPLAY: u64 = 0x03;
 
 const UNKNOWN_MODEL: &str = "GPU";
 
-/// Whether the kernel module is loaded. This check does not load it.
+/// How often all processes are searched for MPS.
+const MPS_SCAN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Whether the driver is loaded. This check does not load it.
 pub(super) fn is_loaded(machine: &LocalMachine) -> bool {
-    machine.proc.join("driver/nvidia/version").exists()
+    machine.proc.join("driver/nvidia/version").exists() || is_wsl(machine)
 }
 
-pub(super) fn read_all(machine: &LocalMachine, rule: FreeRule) -> Gpus {
-    if !is_loaded(machine) {
-        return Gpus::default();
-    }
-    let cards: Vec<Gpu> = (0..=u8::MAX)
-        .zip(bound_devices(machine))
-        .map(|(index, device)| read_without_nvml(machine, index, &device))
-        .collect();
-    // Initialising NVML can wake every card, so it is done only if one is awake and may be in use.
-    if !cards.is_empty() && cards.iter().all(|card| card.asleep) {
-        return Gpus { trouble: None, list: cards };
-    }
-    let list = match nvml::read_all(machine, &cards, rule) {
-        Ok(list) => list,
-        Err(NvmlError::LibRmVersionMismatch) => return Gpus { trouble: Some(DriverFault::NeedsReboot), list: cards },
-        Err(error) => match smi::read_all(machine, &cards, rule) {
-            list if list.is_empty() && nvml::is_card_failure(&error) => {
-                cards.iter().map(|card| failed_gpu(Some(card))).collect()
+/// WSL 2 has no NVIDIA kernel module. It has `/dev/dxg` whatever the vendor, so only the library shows an NVIDIA GPU.
+pub(super) fn is_wsl(machine: &LocalMachine) -> bool {
+    let search_path = env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
+    let mut dirs = env::split_paths(&search_path).chain([machine.wsl_lib.clone()]);
+    machine.dev.join("dxg").exists() && dirs.any(|dir| dir.join(nvml::LIBRARY).exists())
+}
+
+/// What is kept between readings.
+#[derive(Debug, Default)]
+pub(super) struct Driver {
+    /// The library and the number of cards that it was initialised with. Initialising takes up to 3 s per card.
+    library: Option<(Nvml, usize)>,
+    /// When the processes were last searched for MPS, and whether it was found.
+    mps_scan: Option<(Instant, bool)>,
+}
+
+impl Driver {
+    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeRule) -> Gpus {
+        // Every early return closes the library.
+        let library = self.library.take();
+        if !is_loaded(machine) {
+            return Gpus::default();
+        }
+        let cards: Vec<Gpu> = (0..=u8::MAX)
+            .zip(bound_devices(machine))
+            .map(|(index, device)| read_without_nvml(machine, index, &device))
+            .collect();
+        // Initialising NVML can wake every card, so it is done only if one is awake and may be in use.
+        if !cards.is_empty() && cards.iter().all(|card| card.asleep) {
+            return Gpus { trouble: None, list: cards };
+        }
+        let library = library.filter(|(_, count)| *count == cards.len() && !nvml::was_replaced());
+        let reading = library.map_or_else(nvml::open, |(library, _)| Ok(library)).and_then(|library| {
+            let list = nvml::read_all(&library, machine, &cards, rule)?;
+            // An open library would keep an administrator from resetting the card or changing its MIG mode.
+            let needs_administrator =
+                |gpu: &Gpu| matches!(gpu.unusable, Some(GpuUnusable::Failed | GpuUnusable::NoMigInstances));
+            self.library = (!list.iter().any(needs_administrator)).then_some((library, cards.len()));
+            Ok(list)
+        });
+        let mut list = match reading {
+            Ok(list) => list,
+            Err(NvmlError::LibRmVersionMismatch) => {
+                return Gpus { trouble: Some(DriverFault::NeedsReboot), list: cards };
             }
-            list => list,
-        },
-    };
-    Gpus { trouble: None, list }
+            Err(error) => match smi::read_all(machine, &cards, rule) {
+                list if list.is_empty() && nvml::is_card_failure(&error) => {
+                    cards.iter().map(|card| failed_gpu(Some(card))).collect()
+                }
+                list => list,
+            },
+        };
+        // A single GPU cannot be renumbered.
+        if list.len() > 1 && self.is_mps_running(machine) {
+            list.iter_mut().for_each(|gpu| gpu.mps = true);
+        }
+        Gpus { trouble: None, list }
+    }
+
+    /// The control daemon has no GPU context, so the driver does not list it.
+    fn is_mps_running(&mut self, machine: &LocalMachine) -> bool {
+        let is_mps = |process: PathBuf| read_text(&process.join("comm")).as_deref() == Some(MPS_NAME);
+        self.mps_scan.take_if(|(time, _)| time.elapsed() >= MPS_SCAN_INTERVAL);
+        self.mps_scan.get_or_insert_with(|| (Instant::now(), entries(&machine.proc).any(is_mps))).1
+    }
 }
 
 /// The cards that NVIDIA's driver controls, in bus order. A card bound to vfio-pci or nouveau is not among them.
@@ -88,4 +137,11 @@ pub(super) fn use_system_memory(machine: &LocalMachine, gpu: &mut Gpu) {
     gpu.unified_memory = true;
     gpu.memory_total_bytes = memory.total_kib.map(|kib| kib << 10);
     gpu.memory_free_bytes = memory.available_kib.map(|kib| kib << 10);
+}
+
+/// Sets the memory of `gpu` from the driver's figures. What is neither used nor free is the driver's own.
+pub(super) fn set_memory(gpu: &mut Gpu, total: Option<u64>, used: Option<u64>, free: Option<u64>) {
+    (gpu.memory_total_bytes, gpu.memory_free_bytes) = (total, free);
+    let driver_bytes = || total?.checked_sub(used?)?.checked_sub(free?);
+    gpu.memory_driver_bytes = driver_bytes().filter(|bytes| *bytes > 0);
 }

@@ -2,23 +2,48 @@
 
 use std::cell::OnceCell;
 use std::ffi::OsStr;
+use std::path::Path;
 
 use nvml_wrapper::enum_wrappers::device::{ComputeMode, TemperatureSensor};
-use nvml_wrapper::enums::device::UsedGpuMemory;
+use nvml_wrapper::enums::device::{SampleValue, UsedGpuMemory};
 use nvml_wrapper::error::NvmlError;
+use nvml_wrapper::struct_wrappers::device::ProcessInfo;
+use nvml_wrapper::structs::device::FieldId;
+use nvml_wrapper::sys_exports::field_id::{NVML_FI_DEV_GET_GPU_RECOVERY_ACTION, NVML_FI_DEV_REMAPPED_FAILURE};
 use nvml_wrapper::{Device, Nvml};
 
 use super::idle::{Activity, Graphics};
+use super::processes::{self, MPS_NAME, Process};
 use super::{FreeRule, nvidia, smi};
 use crate::facts::{Gpu, GpuUnusable};
-use crate::sensors::machine::LocalMachine;
+use crate::sensors::machine::{LocalMachine, read};
 
 /// The unversioned name exists only if the development package is installed.
-const LIBRARY: &str = "libnvidia-ml.so.1";
+pub(super) const LIBRARY: &str = "libnvidia-ml.so.1";
+
+/// The recovery actions "reset", "reboot" and "drain and reset" (`nvmlDeviceGpuRecoveryAction_t`).
+const RESET_ACTIONS: [u64; 3] = [1, 2, 4];
+
+/// Room for the path of a process's executable.
+const PROCESS_NAME_MAX: usize = 4_096;
+
+pub(super) fn open() -> Result<Nvml, NvmlError> {
+    Nvml::builder().lib_path(OsStr::new(LIBRARY)).init()
+}
+
+/// Whether an upgrade has replaced the loaded library. Only the new one shows the version mismatch that jobs get.
+pub(super) fn was_replaced() -> bool {
+    let maps = read(Path::new("/proc/self/maps")).unwrap_or_default();
+    maps.lines().any(|line| line.contains("libnvidia-ml.so") && line.ends_with("(deleted)"))
+}
 
 /// Reads every card. `pci_cards` is what the kernel lists. An error means that the library is unusable.
-pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeRule) -> Result<Vec<Gpu>, NvmlError> {
-    let nvml = Nvml::builder().lib_path(OsStr::new(LIBRARY)).init()?;
+pub(super) fn read_all(
+    nvml: &Nvml,
+    machine: &LocalMachine,
+    pci_cards: &[Gpu],
+    rule: FreeRule,
+) -> Result<Vec<Gpu>, NvmlError> {
     let can_list_processes = !nvml.sys_driver_version().is_ok_and(|version| has_broken_process_lists(&version));
     let reader = Reader { machine, rule, can_list_processes, smi_processes: OnceCell::new() };
     let count = u8::try_from(nvml.device_count()?).unwrap_or(u8::MAX);
@@ -57,6 +82,26 @@ fn has_broken_process_lists(version: &str) -> bool {
     matches!((parts.next(), parts.next()), (Some(535), Some(..104)))
 }
 
+/// Whether the driver asks for a reset, or has run out of spare memory rows. Such a card still answers every query.
+fn needs_repair(device: &Device<'_>) -> bool {
+    // Older drivers and most desktop cards lack these fields.
+    let field = |id: u32| match device.field_values_for(&[FieldId(id)]).ok()?.pop()?.ok()?.value.ok()? {
+        SampleValue::U32(value) => Some(u64::from(value)),
+        SampleValue::U64(value) => Some(value),
+        SampleValue::I64(value) => value.try_into().ok(),
+        SampleValue::F64(_) => None,
+    };
+    field(NVML_FI_DEV_GET_GPU_RECOVERY_ACTION).is_some_and(|action| RESET_ACTIONS.contains(&action))
+        || field(NVML_FI_DEV_REMAPPED_FAILURE).is_some_and(|failure| failure != 0)
+}
+
+/// The compute slices of a MIG instance and of the GPU instance whose memory it shares: 1 and 3 for `MIG 1c.3g.71gb`.
+fn shared_slices(model: &str) -> Option<(u64, u64)> {
+    let (own, rest) = model.split_once("MIG ")?.1.split_once("c.")?;
+    let (own, all) = (own.parse().ok()?, rest.split_once("g.")?.0.parse().ok()?);
+    (1..all).contains(&own).then_some((own, all))
+}
+
 struct Reader<'a> {
     machine: &'a LocalMachine,
     rule: FreeRule,
@@ -68,6 +113,11 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// The card itself, or its instances if it is in MIG mode.
     fn read_card(&self, device: &Device<'_>) -> Result<Vec<Gpu>, NvmlError> {
+        let uuid = device.uuid().ok();
+        if needs_repair(device) {
+            let gpu = Gpu { model: nvidia::model_name(&device.name()?), card_uuid: uuid, ..Gpu::default() };
+            return Ok(vec![gpu.into_unusable(GpuUnusable::Failed)]);
+        }
         let is_mig = device.mig_mode().is_ok_and(|mode| mode.current == 1);
         let mut gpus = Vec::new();
         for index in 0..if is_mig { device.mig_device_count()? } else { 0 } {
@@ -85,7 +135,6 @@ impl Reader<'_> {
             let gpu = Gpu { model: nvidia::model_name(&device.name()?), memory_total_bytes, ..Gpu::default() };
             gpus.push(gpu.into_unusable(GpuUnusable::NoMigInstances));
         }
-        let uuid = device.uuid().ok();
         let temperature_celsius =
             device.temperature(TemperatureSensor::Gpu).ok().and_then(|value| value.try_into().ok());
         Ok(gpus.into_iter().map(|gpu| Gpu { card_uuid: uuid.clone(), temperature_celsius, ..gpu }).collect())
@@ -95,8 +144,11 @@ impl Reader<'_> {
         let mut gpu = Gpu { model: nvidia::model_name(&device.name()?), mig, ..Gpu::default() };
         let used_bytes = match device.memory_info() {
             Ok(memory) => {
-                (gpu.memory_total_bytes, gpu.memory_free_bytes) = (Some(memory.total), Some(memory.free));
-                Some(memory.used)
+                // Each instance reports all of the shared memory. Offering it to each would promise it twice.
+                let (own, all) = shared_slices(&gpu.model).unwrap_or((1, 1));
+                let [total, used, free] = [memory.total, memory.used, memory.free].map(|bytes| Some(bytes / all * own));
+                nvidia::set_memory(&mut gpu, total, used, free);
+                used
             }
             Err(NvmlError::NotSupported) => {
                 nvidia::use_system_memory(self.machine, &mut gpu);
@@ -110,39 +162,71 @@ impl Reader<'_> {
             rates => rates.ok().and_then(|rates| rates.gpu.try_into().ok()),
         };
         let mode = device.compute_mode().unwrap_or(ComputeMode::Default);
-        let activity = Activity {
-            compute: self.compute_processes(device, mig),
-            graphics: if mig { Graphics::Absent } else { self.graphics(device) },
-            used_bytes,
-            is_exclusive: matches!(mode, ComputeMode::ExclusiveProcess | ComputeMode::ExclusiveThread),
+        let is_exclusive = matches!(mode, ComputeMode::ExclusiveProcess | ComputeMode::ExclusiveThread);
+        let graphics_processes = match (mig, self.can_list_processes) {
+            (true, _) => Some(Vec::new()),
+            (false, true) => device.running_graphics_processes().ok(),
+            (false, false) => None,
         };
+        let graphics_processes: Option<Vec<Process>> = graphics_processes
+            .map(|list| list.iter().map(|info| Process { is_graphics: true, ..to_process(info) }).collect());
+        let graphics = match &graphics_processes {
+            // The Windows desktop holds memory, but is not listed.
+            _ if nvidia::is_wsl(self.machine) => Graphics::Desktop,
+            Some(list) => processes::graphics(list),
+            None if device.is_display_active().unwrap_or(false) => Graphics::Desktop,
+            None => Graphics::Unlisted,
+        };
+        let compute = self.compute_processes(device, mig, &graphics_processes.unwrap_or_default());
+        let compute = compute.map(|list| processes::jobs(&list, is_exclusive, gpu.memory_total_bytes));
+        let activity = Activity { compute, graphics, used_bytes, is_exclusive };
         let gpu = self.rule.apply(self.machine, gpu, &activity);
         Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusable::ComputeDisabled) } else { gpu })
     }
 
-    fn compute_processes(&self, device: &Device<'_>, mig: bool) -> Option<Vec<u32>> {
+    fn compute_processes(&self, device: &Device<'_>, mig: bool, graphics: &[Process]) -> Option<Vec<Process>> {
         match self.can_list_processes.then(|| device.running_compute_processes()) {
-            Some(Ok(processes)) => Some(processes.iter().map(|process| process.pid).collect()),
+            Some(Ok(list)) => {
+                let describe = |info: &ProcessInfo| Process {
+                    name: device.nvml().sys_process_name(info.pid, PROCESS_NAME_MAX).unwrap_or_default(),
+                    is_compute: true,
+                    is_graphics: graphics.iter().any(|process| process.pid == info.pid),
+                    ..to_process(info)
+                };
+                Some(with_mps_clients(device, list.iter().map(describe).collect()))
+            }
             // nvidia-smi attributes processes to cards, not to instances.
             None | Some(Err(NvmlError::FunctionNotFound | NvmlError::FailedToLoadSymbol(_))) if !mig => {
-                Some(self.smi_processes.get_or_init(smi::Processes::read).as_ref()?.pids_on_card(&device.uuid().ok()?))
+                Some(self.smi_processes.get_or_init(smi::Processes::read).as_ref()?.on_card(&device.uuid().ok()?))
             }
             None | Some(Err(_)) => None,
         }
     }
+}
 
-    fn graphics(&self, device: &Device<'_>) -> Graphics {
-        match self.can_list_processes.then(|| device.running_graphics_processes()) {
-            Some(Ok(processes)) if processes.is_empty() => Graphics::Absent,
-            Some(Ok(processes)) => {
-                let held_bytes = processes.iter().try_fold(0_u64, |sum, process| match process.used_gpu_memory {
-                    UsedGpuMemory::Used(bytes) => sum.checked_add(bytes),
-                    UsedGpuMemory::Unavailable => None,
-                });
-                held_bytes.map_or(Graphics::Desktop, Graphics::Holding)
-            }
-            None | Some(Err(_)) if device.is_display_active().unwrap_or(false) => Graphics::Desktop,
-            None | Some(Err(_)) => Graphics::Unlisted,
+fn to_process(info: &ProcessInfo) -> Process {
+    let bytes = match info.used_gpu_memory {
+        UsedGpuMemory::Used(bytes) => Some(bytes),
+        UsedGpuMemory::Unavailable => None,
+    };
+    Process { pid: info.pid, bytes, ..Process::default() }
+}
+
+/// Adds the clients of an MPS server in `list`. If the driver cannot list them, the server stands for them.
+fn with_mps_clients(device: &Device<'_>, mut list: Vec<Process>) -> Vec<Process> {
+    if !list.iter().any(|process| process.name.contains(MPS_NAME)) {
+        return list;
+    }
+    match device.mps_running_compute_processes() {
+        Ok(mut clients) => {
+            clients.retain(|client| list.iter().all(|process| process.pid != client.pid));
+            list.extend(clients.iter().map(|client| Process { is_compute: true, ..to_process(client) }));
+        }
+        // Before Volta, the server's size shows whether it has clients.
+        Err(NvmlError::NotSupported) => {}
+        Err(_) => {
+            list.iter_mut().filter(|process| process.name.contains(MPS_NAME)).for_each(|server| server.bytes = None)
         }
     }
+    list
 }

@@ -1,18 +1,31 @@
 //! Reads NVIDIA GPUs from the CSV output of `nvidia-smi`, for static builds and old drivers.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::idle::{Activity, Graphics};
+use super::processes::{self, Process};
 use super::{FreeRule, nvidia};
 use crate::facts::{Gpu, GpuUnusable};
 use crate::sensors::machine::LocalMachine;
 
-const QUERY: &str =
-    "--query-gpu=uuid,name,memory.total,memory.used,utilization.gpu,compute_mode,index,temperature.gpu,display_active";
-
-/// Drivers before R450 reject this column.
-const MIG_COLUMN: &str = ",mig.mode.current";
+/// The columns of a GPU query. Each of the last two is left out if the driver rejects it: they came with R450 and R570.
+const COLUMNS: [&str; 12] = [
+    "uuid",
+    "name",
+    "memory.total",
+    "memory.used",
+    "utilization.gpu",
+    "compute_mode",
+    "index",
+    "temperature.gpu",
+    "display_active",
+    "memory.free",
+    "mig.mode.current",
+    "gpu_recovery_action",
+];
+const OPTIONAL_COLUMNS: usize = 2;
 const EXIT_INVALID_ARGUMENT: i32 = 2;
 
 const CSV_FORMAT: &str = "--format=csv,noheader,nounits";
@@ -23,11 +36,22 @@ const FAILED_CARD_PREFIX: &str = "Unable to ";
 /// Values that mean a failed card. Other values in brackets are merely unknown.
 const FAILED_VALUES: [&str; 3] = ["[GPU is lost]", "[GPU requires reset]", "[Unknown Error]"];
 
+/// Parts of the recovery actions that mean a failed card. "Drain and Reset" is one of them.
+const RESET_ACTIONS: [&str; 2] = ["Reset", "Reboot"];
+
+/// Where WSL 2 mounts the program. A service's `PATH` lacks that directory.
+const WSL_PROGRAM: &str = "/usr/lib/wsl/lib/nvidia-smi";
+
 /// Reads every card. `pci_cards` is what the kernel lists.
 pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeRule) -> Vec<Gpu> {
     let text = query(&[]);
     let processes = Processes::read();
-    let parse = |line: &str| parse_row(machine, line, processes.as_ref(), rule);
+    let worn_out = remapping_failures();
+    let parse = |line: &str| {
+        let gpu = parse_row(machine, line, processes.as_ref(), rule)?;
+        let is_worn_out = gpu.card_uuid.as_ref().is_some_and(|uuid| worn_out.contains(uuid));
+        Some(if is_worn_out { gpu.into_unusable(GpuUnusable::Failed) } else { gpu })
+    };
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
     let mut rows: BTreeMap<u8, Gpu> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
     let failures = text.lines().filter(|line| line.starts_with(FAILED_CARD_PREFIX)).count();
@@ -46,16 +70,25 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeRule
 
 /// The output of a GPU query. One failed card makes the exit code non-zero, so the code is not checked.
 fn query(selection: &[&str]) -> String {
-    let query_columns = |columns: &str| run(&[&[columns, CSV_FORMAT], selection].concat());
-    match query_columns(&format!("{QUERY}{MIG_COLUMN}")) {
-        (Some(EXIT_INVALID_ARGUMENT), _) => query_columns(QUERY).1,
-        (_, text) => text,
-    }
+    let query_first = |count: usize| {
+        let (code, text) =
+            run(&[&[&format!("--query-gpu={}", COLUMNS[..count].join(",")), CSV_FORMAT], selection].concat());
+        (code != Some(EXIT_INVALID_ARGUMENT)).then_some(text)
+    };
+    (COLUMNS.len() - OPTIONAL_COLUMNS..=COLUMNS.len()).rev().find_map(query_first).unwrap_or_default()
+}
+
+/// The UUIDs of the cards that have run out of spare memory rows.
+fn remapping_failures() -> Vec<String> {
+    let (_, text) = run(&["--query-remapped-rows=gpu_uuid,remapped_rows.failure", CSV_FORMAT]);
+    let rows = text.lines().filter_map(|line| line.split_once(','));
+    rows.filter(|(_, failure)| matches!(failure.trim(), "1" | "Yes")).map(|(uuid, _)| uuid.trim().to_owned()).collect()
 }
 
 /// The exit code and standard output of `nvidia-smi`.
 fn run(args: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new("nvidia-smi").args(args).stdin(Stdio::null()).stderr(Stdio::null()).output();
+    let program = if Path::new(WSL_PROGRAM).exists() { WSL_PROGRAM } else { "nvidia-smi" };
+    let output = Command::new(program).args(args).stdin(Stdio::null()).stderr(Stdio::null()).output();
     output
         .map(|output| (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned()))
         .unwrap_or_default()
@@ -74,28 +107,62 @@ impl Processes {
         (code == Some(0) || !rows.is_empty()).then_some(Self(rows))
     }
 
-    pub fn pids_on_card(&self, uuid: &str) -> Vec<u32> {
-        self.0.iter().filter(|(card, _)| card == uuid).map(|(_, pid)| *pid).collect()
+    /// The compute processes of one card and, if there are any, its other processes.
+    pub fn on_card(&self, uuid: &str) -> Vec<Process> {
+        let pids: Vec<u32> = self.0.iter().filter(|(card, _)| card == uuid).map(|(_, pid)| *pid).collect();
+        // Only this report has the types of processes.
+        let mut list =
+            if pids.is_empty() { Vec::new() } else { parse_processes(&run(&["-q", "-d", "PIDS", "-i", uuid]).1) };
+        for pid in pids {
+            if list.iter().all(|process| process.pid != pid) {
+                list.push(Process { pid, is_compute: true, ..Process::default() });
+            }
+        }
+        list
     }
+}
+
+/// Parses the `KEY : VALUE` lines of `nvidia-smi -q -d PIDS`.
+fn parse_processes(report: &str) -> Vec<Process> {
+    let mut list: Vec<Process> = Vec::new();
+    for (key, value) in report.lines().filter_map(|line| line.split_once(':')) {
+        match (key.trim(), value.trim(), list.last_mut()) {
+            ("Process ID", pid, _) => {
+                list.push(Process { pid: pid.parse().unwrap_or(0), is_compute: true, ..Process::default() });
+            }
+            // C is compute, G graphics and M a client of MPS. They combine, as in C+G.
+            ("Type", kind, Some(process)) => {
+                (process.is_compute, process.is_graphics) = (kind != "G", kind.contains('G'))
+            }
+            ("Name", name, Some(process)) => name.clone_into(&mut process.name),
+            ("Used GPU Memory", size, Some(process)) => process.bytes = parse_mib(size.trim_end_matches(" MiB")),
+            _ => {}
+        }
+    }
+    list
+}
+
+fn parse_mib(mib: &str) -> Option<u64> {
+    mib.parse::<u64>().ok()?.checked_mul(1 << 20)
 }
 
 fn parse_row(machine: &LocalMachine, line: &str, processes: Option<&Processes>, rule: FreeRule) -> Option<Gpu> {
     let columns: Vec<&str> = line.split(',').map(str::trim).collect();
     let (&[uuid, name, total, used, utilization, mode], optional) = columns.split_first_chunk()?;
-    let [index, temperature, display, mig] =
+    let [index, temperature, display, free, mig, recovery] =
         std::array::from_fn(|column| optional.get(column).copied().unwrap_or_default());
-    let bytes = |mib: &str| mib.parse::<u64>().ok().map(|mib| mib << 20);
     let mut gpu = Gpu {
         model: nvidia::model_name(name),
-        memory_total_bytes: bytes(total),
-        memory_free_bytes: bytes(total).zip(bytes(used)).map(|(total, used)| total.saturating_sub(used)),
         utilization_percent: utilization.parse().ok(),
         temperature_celsius: temperature.parse().ok(),
         driver_index: index.parse().ok(),
         card_uuid: Some(uuid.to_owned()),
         ..Gpu::default()
     };
-    if [name, total, used, utilization].iter().any(|value| FAILED_VALUES.contains(value)) {
+    nvidia::set_memory(&mut gpu, parse_mib(total), parse_mib(used), parse_mib(free));
+    if RESET_ACTIONS.iter().any(|action| recovery.contains(action))
+        || [name, total, used, utilization].iter().any(|value| FAILED_VALUES.contains(value))
+    {
         return Some(gpu.into_unusable(GpuUnusable::Failed));
     }
     if mig == "Enabled" {
@@ -105,12 +172,15 @@ fn parse_row(machine: &LocalMachine, line: &str, processes: Option<&Processes>, 
     if ["[N/A]", "[Not Supported]"].contains(&total) {
         nvidia::use_system_memory(machine, &mut gpu);
     }
-    let activity = Activity {
-        compute: processes.map(|processes| processes.pids_on_card(uuid)),
-        graphics: if display == "Disabled" { Graphics::Unlisted } else { Graphics::Desktop },
-        used_bytes: bytes(used),
-        is_exclusive: mode.starts_with("Exclusive"),
+    let is_exclusive = mode.starts_with("Exclusive");
+    let list = processes.map(|processes| processes.on_card(uuid));
+    let graphics = match list.as_deref().map(processes::graphics) {
+        Some(held @ Graphics::Holding(_)) => held,
+        _ if display == "Disabled" && !nvidia::is_wsl(machine) => Graphics::Unlisted,
+        _ => Graphics::Desktop,
     };
+    let compute = list.map(|list| processes::jobs(&list, is_exclusive, gpu.memory_total_bytes));
+    let activity = Activity { compute, graphics, used_bytes: parse_mib(used), is_exclusive };
     let gpu = rule.apply(machine, gpu, &activity);
     Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusable::ComputeDisabled) } else { gpu })
 }

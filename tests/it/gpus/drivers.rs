@@ -16,17 +16,17 @@ use crate::command::binary;
 use crate::support::nvml;
 
 /// A fake machine whose files a test creates.
-struct Workstation {
+pub(super) struct Workstation {
     root: TempDir,
-    with_library: bool,
+    pub with_library: bool,
 }
 
 impl Workstation {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self { root: tempfile::tempdir().unwrap(), with_library: true }
     }
 
-    fn write(&self, files: &[(&str, &str)]) -> &Self {
+    pub fn write(&self, files: &[(&str, &str)]) -> &Self {
         for (name, text) in files {
             let path = self.root.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -36,24 +36,24 @@ impl Workstation {
     }
 
     /// A machine with the NVIDIA driver. `nvml_script` describes what the NVML stub reports.
-    fn with_nvidia(nvml_script: &str) -> Self {
+    pub fn with_nvidia(nvml_script: &str) -> Self {
         let machine = Self::new();
         machine.write(&[("driver/nvidia/version", "NVRM"), ("1/status", ""), ("nvml", nvml_script)]);
         machine
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.root.path().join(name)
     }
 
-    fn install_smi(&self, script: &str) -> &Self {
+    pub fn install_smi(&self, script: &str) -> &Self {
         self.write(&[("bin/nvidia-smi", &format!("#!/bin/sh\n{script}\n"))]);
         fs::set_permissions(self.path("bin/nvidia-smi"), fs::Permissions::from_mode(0o755)).unwrap();
         self
     }
 
     /// Adds an NVIDIA card to the PCI bus.
-    fn add_pci_card(&self, bus: u8, driver: &str, power: &str) -> &Self {
+    pub fn add_pci_card(&self, bus: u8, driver: &str, power: &str) -> &Self {
         let uevent = format!("DRIVER={driver}");
         for (name, text) in
             [("class", "0x030000"), ("vendor", "0x10de"), ("uevent", &uevent), ("power/runtime_status", power)]
@@ -64,7 +64,7 @@ impl Workstation {
     }
 
     /// Adds an idle amdgpu device with 32 GiB of GTT.
-    fn add_amd_card(&self, card: u8, vram_mib: u64, extra_files: &[(&str, &str)]) -> &Self {
+    pub fn add_amd_card(&self, card: u8, vram_mib: u64, extra_files: &[(&str, &str)]) -> &Self {
         let common = [
             ("vendor", "0x1002"),
             ("mem_info_vram_total", &(vram_mib << 20).to_string()),
@@ -79,11 +79,11 @@ impl Workstation {
     }
 
     /// Returns the first reading.
-    fn read_gpus(&self) -> Gpus {
+    pub fn read_gpus(&self) -> Gpus {
         first_reading(self.spawn_reader())
     }
 
-    fn spawn_reader(&self) -> Child {
+    pub fn spawn_reader(&self) -> Child {
         let mut command = Command::new(binary());
         command.args(["sense", "--read", "--glance", "--proc-root"]).arg(self.root.path());
         command.env_clear().env("HOME", self.root.path()).env("NVML_STUB", self.path("nvml"));
@@ -103,7 +103,7 @@ fn first_reading(mut reader: Child) -> Gpus {
     serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"))
 }
 
-fn states(gpus: &Gpus) -> Vec<GpuState> {
+pub(super) fn states(gpus: &Gpus) -> Vec<GpuState> {
     gpus.list.iter().map(Gpu::state).collect()
 }
 
@@ -341,11 +341,11 @@ fn smi_output_maps_to_gpu_states() {
         "case $* in *' -i '*) exit 255;; --query-compute*) echo 'GPU-c, 1'; exit 255;;
          -L) printf 'GPU 4: A30 (UUID: GPU-e)\\nGPU 5: A30 (UUID: GPU-f)\\n  MIG 1g.6gb\\n'; exit;; esac
          echo 'Unable to determine the device handle for GPU1'
-         echo 'GPU-a, NVIDIA RTX A2000, 6138, 790, 1, Default, 0, 35, Enabled, [N/A]'
-         echo 'GPU-c, Tesla K80, 11441, 90, 0, Exclusive_Process, 2, 50, Disabled, [N/A]'
-         echo 'GPU-d, GB10, [N/A], [N/A], [N/A], Default, 3, [N/A], Disabled, [N/A]'
-         echo 'GPU-e, A30, 24576, 1, [N/A], Default, 4, 30, Disabled, Enabled'
-         echo 'GPU-f, A30, 24576, 1, [N/A], Default, 5, 30, Disabled, Enabled'
+         echo 'GPU-a, NVIDIA RTX A2000, 6138, 790, 1, Default, 0, 35, Enabled, 5348, [N/A]'
+         echo 'GPU-c, Tesla K80, 11441, 90, 0, Exclusive_Process, 2, 50, Disabled, 11351, [N/A]'
+         echo 'GPU-d, GB10, [N/A], [N/A], [N/A], Default, 3, [N/A], Disabled, [N/A], [N/A]'
+         echo 'GPU-e, A30, 24576, 1, [N/A], Default, 4, 30, Disabled, 24575, Enabled'
+         echo 'GPU-f, A30, 24576, 1, [N/A], Default, 5, 30, Disabled, 24575, Enabled'
          exit 255",
     );
     let gpus = machine.read_gpus();

@@ -2,6 +2,7 @@
 
 mod drivers;
 mod encoding;
+mod hardware;
 mod listing;
 mod requests;
 

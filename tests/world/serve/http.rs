@@ -64,8 +64,10 @@ fn headers_follow_rfcs() {
 fn requests_get_correct_status_codes() {
     let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     let server = Server::start(&daemon, "");
-    let (long_header, many_headers) = (format!("X: {}\r\n", "y".repeat(20_000)), "X: y\r\n".repeat(70));
+    let (long_header, many_headers) = (format!("X: {}\r\n", "y".repeat(80_000)), "X: y\r\n".repeat(70));
+    let cookies = format!("Cookie: a={}\r\n", "y".repeat(30_000));
     for (line, headers, status) in [
+        ("GET /", cookies.as_str(), "200"),
         ("GET /?utm_source=x", "", "200"),
         ("GET /api/v1/hosts/node%31", "", "200"),
         ("GET http://localhost/healthz", "", "200"),

@@ -1,0 +1,62 @@
+//! Separates the jobs on an NVIDIA GPU from the desktop and from an idle MPS server.
+
+use super::idle::{DESKTOP_BYTES_MAX, Graphics};
+
+/// The start of the names of the MPS server and its control daemon. The kernel cuts command names to this length.
+pub(super) const MPS_NAME: &str = "nvidia-cuda-mps";
+
+/// An MPS server holds about 30 MiB. Before Volta it also holds the memory of its clients, which are not listed.
+const IDLE_MPS_SERVER_BYTES_MAX: u64 = 64 << 20;
+
+/// A process that has a context on a GPU.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Process {
+    pub pid: u32,
+    /// Its executable, or empty if that is unknown.
+    pub name: String,
+    /// The GPU memory that it holds.
+    pub bytes: Option<u64>,
+    pub is_compute: bool,
+    pub is_graphics: bool,
+}
+
+impl Process {
+    fn is_named(&self, prefix: &str) -> bool {
+        let executable = self.name.split(' ').next().unwrap_or_default();
+        executable.rsplit('/').next().is_some_and(|name| name.starts_with(prefix))
+    }
+
+    /// The server outlives its clients, which are listed as processes of their own.
+    fn is_idle_mps_server(&self) -> bool {
+        self.is_named(MPS_NAME) && self.bytes.is_some_and(|bytes| bytes <= IDLE_MPS_SERVER_BYTES_MAX)
+    }
+
+    /// Compositors and browsers open a compute context too. So does training that renders its own scenes.
+    fn may_be_desktop(&self) -> bool {
+        self.is_compute && self.is_graphics && !self.is_named("python")
+    }
+}
+
+/// The memory that `processes` hold together, if it is known for all of them.
+fn total_bytes<'a>(mut processes: impl Iterator<Item = &'a Process>) -> Option<u64> {
+    processes.try_fold(0_u64, |sum, process| sum.checked_add(process.bytes?))
+}
+
+/// What the graphics processes among `processes` hold.
+pub(super) fn graphics(processes: &[Process]) -> Graphics {
+    let mut graphics = processes.iter().filter(|process| process.is_graphics).peekable();
+    if graphics.peek().is_none() {
+        return Graphics::Absent;
+    }
+    total_bytes(graphics).map_or(Graphics::Desktop, Graphics::Holding)
+}
+
+/// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
+pub(super) fn jobs(processes: &[Process], is_exclusive: bool, memory_bytes: Option<u64>) -> Vec<u32> {
+    let limit = memory_bytes.map_or(DESKTOP_BYTES_MAX, |total| DESKTOP_BYTES_MAX.min(total / 2));
+    // In exclusive mode, even a desktop's compute context keeps every job out.
+    let is_desktop = !is_exclusive
+        && total_bytes(processes.iter().filter(|process| process.may_be_desktop())).is_some_and(|bytes| bytes <= limit);
+    let is_exempt = |process: &Process| process.is_idle_mps_server() || (is_desktop && process.may_be_desktop());
+    processes.iter().filter(|process| process.is_compute && !is_exempt(process)).map(|process| process.pid).collect()
+}
