@@ -682,12 +682,14 @@ complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_sub
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -l version -d 'Print the version'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "get" -d 'Print a setting\'s value, or nothing if the file does not set it'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "set" -d 'Change one setting and keep the rest of the file'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "check" -d 'Check the file for errors'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -f -a "get" -d 'Print a setting\'s value'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -f -a "set" -d 'Change one setting and keep the rest of the file'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -f -a "list" -d 'List all settings with their values or defaults'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -f -a "check" -d 'Check the file for errors'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -l or-default -d 'Print the default if the file does not set KEY, even if the output is not a terminal'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s h -l help -d 'Print help'
@@ -695,6 +697,10 @@ complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_see
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s h -l help -d 'Print help'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -s u -l user -d 'Use your own settings file instead of the system\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -l version -d 'Print the version'

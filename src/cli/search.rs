@@ -22,7 +22,7 @@ pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Re
     if text.contains(OPERATORS) {
         return evaluate(&parse_expression(text, table)?, table, show_users);
     }
-    let text_matches = search(&text.to_lowercase(), &table.hosts);
+    let text_matches = match_text(&text.to_lowercase(), &table.hosts);
     if text_matches.contains(&true) {
         return Ok(text_matches);
     }
@@ -44,7 +44,7 @@ pub(crate) fn status(host: &HostView) -> &'static str {
 }
 
 /// Looks for lower-case `text` in names, states, label values and GPU models.
-fn search(text: &str, hosts: &[HostView]) -> Vec<bool> {
+pub(crate) fn match_text(text: &str, hosts: &[HostView]) -> Vec<bool> {
     let pattern = text.parse::<Pattern>().ok();
     let has_text = |value: &str| value.to_lowercase().contains(text);
     let is_match = |host: &HostView| {

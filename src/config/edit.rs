@@ -4,33 +4,46 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
-use toml_edit::{Array, DocumentMut, Item, Table, Value};
+use toml_edit::{Array, DocumentMut, Item, Table, TableLike, Value};
 
 use super::closest_match;
 use super::file::FileSettings;
 use super::lines::{FileWarning, toml_error};
+use crate::model::parse::excerpt;
+use crate::sensors::checks::BuiltInCheck;
 
-/// The name of an existing setting, such as `gossip.interval`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The name of a valid setting, such as `gossip.interval` or `sense.paths.scratch`.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingName {
-    /// Empty for a top-level key.
-    table: &'static str,
-    key: &'static str,
+    /// The tables that contain it, outermost first.
+    tables: Vec<String>,
+    key: String,
 }
 
 impl SettingName {
-    /// All settings.
+    fn new(tables: &[&str], key: &str) -> Self {
+        let tables = tables.iter().filter(|table| !table.is_empty()).map(|table| (*table).to_owned());
+        Self { tables: tables.collect(), key: key.to_owned() }
+    }
+
+    /// All settings whose names are fixed.
     pub fn all() -> impl Iterator<Item = Self> {
-        FileSettings::keys().map(|(table, key)| Self { table, key })
+        let checks = BuiltInCheck::ALL.map(|check| Self::new(&["sense", "checks"], check.as_str()));
+        FileSettings::keys().map(|(table, key)| Self::new(&[table], key)).chain(checks)
+    }
+
+    /// Parses `sense.paths.NAME` or `pool.NAME.where`. The name is validated with the file.
+    fn user_named(input: &str) -> Option<Self> {
+        let path = input.strip_prefix("sense.paths.").map(|name| Self::new(&["sense", "paths"], name));
+        let pool = input.strip_prefix("pool.").and_then(|rest| rest.strip_suffix(".where"));
+        path.or(pool.filter(|name| !name.is_empty()).map(|name| Self::new(&["pool", name], "where")))
     }
 }
 
 impl fmt::Display for SettingName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.table {
-            "" => f.write_str(self.key),
-            table => write!(f, "{table}.{}", self.key),
-        }
+        self.tables.iter().try_for_each(|table| write!(f, "{table}."))?;
+        f.write_str(&self.key)
     }
 }
 
@@ -43,14 +56,12 @@ pub struct NoSuchSetting {
     note: String,
 }
 
-/// Tables whose keys the user chooses.
-const USER_KEYED_TABLES: [&str; 3] = ["pool", "sense.checks", "sense.paths"];
-
 impl FromStr for SettingName {
     type Err = NoSuchSetting;
 
     fn from_str(input: &str) -> Result<Self, NoSuchSetting> {
-        if let Some(found) = Self::all().find(|name| name.to_string().eq_ignore_ascii_case(input)) {
+        let fixed = Self::all().find(|name| name.to_string().eq_ignore_ascii_case(input));
+        if let Some(found) = fixed.or_else(|| Self::user_named(input)) {
             return Ok(found);
         }
         let names: Vec<String> = Self::all().map(|name| name.to_string()).collect();
@@ -58,13 +69,10 @@ impl FromStr for SettingName {
         // If the table is omitted, suggest a key of that name.
         let without_table = || Self::all().find(|name| name.key == input).map(|name| name.to_string());
         let suggestion = closest_match(input, &names).map(str::to_owned).or_else(without_table);
-        let is_in_table = |table: &&&str| input.strip_prefix(**table).is_some_and(|rest| rest.starts_with('.'));
-        let note = match (USER_KEYED_TABLES.iter().find(is_in_table), suggestion) {
-            (Some(table), _) => {
-                format!(": entries of [{table}] can only be changed by editing the file")
-            }
-            (None, Some(name)) => format!(" (did you mean '{name}'?)"),
-            (None, None) => String::new(),
+        let note = match suggestion {
+            _ if input.starts_with("pool.") => " (a pool is set as pool.NAME.where)".to_owned(),
+            Some(name) => format!(" (did you mean '{name}'?)"),
+            None => String::new(),
         };
         Err(NoSuchSetting { input: input.escape_debug().to_string(), note })
     }
@@ -72,13 +80,9 @@ impl FromStr for SettingName {
 
 /// The values of setting `name` in `text`, the contents of the file at `path`: the elements of a list, a single value,
 /// or nothing.
-pub fn get(path: &Path, text: &str, name: SettingName) -> Result<Vec<String>, FileWarning> {
+pub fn get(path: &Path, text: &str, name: &SettingName) -> Result<Vec<String>, FileWarning> {
     let document = parse(path, text)?;
-    let table = match name.table {
-        "" => Some(document.as_table() as &dyn toml_edit::TableLike),
-        table => document.get(table).and_then(Item::as_table_like),
-    };
-    let value = table.and_then(|table| table.get(name.key)).and_then(Item::as_value);
+    let value = find_table(&document, &name.tables).and_then(|table| table.get(&name.key)).and_then(Item::as_value);
     Ok(match value {
         None => Vec::new(),
         Some(Value::Array(list)) => list.iter().map(format_plain).collect(),
@@ -86,8 +90,28 @@ pub fn get(path: &Path, text: &str, name: SettingName) -> Result<Vec<String>, Fi
     })
 }
 
+/// The names of all settings that hold values, including the directories and pools that `text` defines.
+pub fn names(path: &Path, text: &str) -> Result<Vec<SettingName>, FileWarning> {
+    let document = parse(path, text)?;
+    let [paths, pools] = [&["sense", "paths"][..], &["pool"]].map(|tables| find_table(&document, tables));
+    let is_table = |name: &SettingName| name.tables == ["sense"] && matches!(name.key.as_str(), "paths" | "checks");
+    let mut names: Vec<SettingName> = SettingName::all().filter(|name| !is_table(name)).collect();
+    names.extend(
+        paths.into_iter().flat_map(|table| table.iter()).map(|(key, _)| SettingName::new(&["sense", "paths"], key)),
+    );
+    names.extend(
+        pools.into_iter().flat_map(|table| table.iter()).map(|(pool, _)| SettingName::new(&["pool", pool], "where")),
+    );
+    names.sort_by_cached_key(ToString::to_string);
+    Ok(names)
+}
+
+fn find_table<'a>(document: &'a DocumentMut, tables: &[impl AsRef<str>]) -> Option<&'a dyn TableLike> {
+    tables.iter().try_fold(document.as_table() as &dyn TableLike, |table, key| table.get(key.as_ref())?.as_table_like())
+}
+
 /// Returns `text` with setting `name` replaced or added to its table. Fails if a daemon would reject the result.
-pub fn set(path: &Path, text: &str, name: SettingName, values: &[String]) -> Result<String, FileWarning> {
+pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Result<String, FileWarning> {
     let document = parse(path, text)?;
     let mut first_error = None;
     for value in candidate_values(values) {
@@ -95,8 +119,12 @@ pub fn set(path: &Path, text: &str, name: SettingName, values: &[String]) -> Res
         match FileSettings::parse(path, &text) {
             Ok((settings, unknown_keys)) => {
                 // A doubtful value is tolerated in an existing file, but is never written to one.
+                let prefix = match &name.tables[..] {
+                    [table, pool] if table == "pool" => format!("pool {}:", excerpt(pool)),
+                    _ => format!("{name}:"),
+                };
                 let value_warnings =
-                    settings.warnings.into_iter().filter(|warning| warning.message.starts_with(&format!("{name}:")));
+                    settings.warnings.into_iter().filter(|warning| warning.message.starts_with(&prefix));
                 return unknown_keys.into_iter().chain(value_warnings).next().map_or(Ok(text), Err);
             }
             Err(warning) => first_error = first_error.or(Some(warning)),
@@ -124,26 +152,29 @@ fn candidate_values(values: &[String]) -> Vec<Value> {
     }
 }
 
-fn render_with_value(mut document: DocumentMut, name: SettingName, mut value: Value) -> String {
-    let table: &mut dyn toml_edit::TableLike = match name.table {
-        "" => document.as_table_mut(),
-        table => {
-            let item = document.entry(table).or_insert_with(|| Item::Table(Table::new()));
-            if !item.is_table_like() {
-                // The name is taken by a value that is not a table. Validation reports that with its line.
-                return document.to_string();
-            }
-            item.as_table_like_mut().expect("checked above")
+fn render_with_value(mut document: DocumentMut, name: &SettingName, mut value: Value) -> String {
+    let mut table: &mut dyn TableLike = document.as_table_mut();
+    for key in &name.tables {
+        if !table.contains_key(key) {
+            // An implicit table gets a header only if it has values of its own.
+            let mut new = Table::new();
+            new.set_implicit(true);
+            table.insert(key, Item::Table(new));
         }
-    };
-    match table.get_mut(name.key) {
+        match table.get_mut(key).and_then(Item::as_table_like_mut) {
+            Some(inner) => table = inner,
+            // The name is taken by a value that is not a table. Validation reports that with its line.
+            None => return document.to_string(),
+        }
+    }
+    match table.get_mut(&name.key) {
         Some(old) => {
             if let Some(old) = old.as_value() {
                 *value.decor_mut() = old.decor().clone();
             }
             *old = Item::Value(value);
         }
-        None => drop(table.insert(name.key, Item::Value(value))),
+        None => drop(table.insert(&name.key, Item::Value(value))),
     }
     document.to_string()
 }
@@ -155,10 +186,10 @@ mod tests {
     fn check_set(before: &str, name: &str, values: &[&str], after: &str) {
         let values: Vec<String> = values.iter().map(|value| (*value).to_owned()).collect();
         let path = Path::new("peermon.toml");
-        let text = set(path, before, name.parse().unwrap(), &values).map_err(|warning| warning.to_string());
+        let text = set(path, before, &name.parse().unwrap(), &values).map_err(|warning| warning.to_string());
         assert_eq!(text.as_deref().unwrap_or_else(|message| message), after, "{before:?} with {name} {values:?}");
         if text.is_ok() {
-            assert_eq!(get(path, after, name.parse().unwrap()).unwrap(), values);
+            assert_eq!(get(path, after, &name.parse().unwrap()).unwrap(), values);
         }
     }
 
@@ -172,6 +203,15 @@ mod tests {
         check_set("", "host.collector", &["true"], "[host]\ncollector = true\n");
         check_set("gossip.port = 4000\n", "gossip.interval", &["0.5"], "gossip.port = 4000\ngossip.interval = 0.5\n");
         check_set("gossip = { port = 4000 }\n", "gossip.port", &["4001"], "gossip = { port = 4001 }\n");
+    }
+
+    #[test]
+    fn set_reaches_keys_in_nested_tables() {
+        check_set("", "sense.checks.disk", &["warn"], "[sense.checks]\ndisk = \"warn\"\n");
+        check_set("", "pool.big.where", &["cores>8"], "[pool.big]\nwhere = \"cores>8\"\n");
+        let dotted = "[sense]\npaths.data = \"/data\"\n";
+        check_set(dotted, "sense.paths.tmp2", &["/t"], &format!("{dotted}paths.tmp2 = \"/t\"\n"));
+        check_set("sense = {}\n", "sense.checks.gpu", &["drain"], "sense = { checks = { gpu = \"drain\" } }\n");
     }
 
     #[test]

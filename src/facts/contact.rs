@@ -15,8 +15,10 @@ const FIELDS: &[Field] = &[
     .shown_in(Section::System, "Addresses"),
     Field::new("port", "PORT", "UDP port for gossip", Unit::Count, |host| Value::Number(host.port.into()))
         .shown_in(Section::System, "Gossip port"),
-    Field::new("state", "STATE", "fresh, late, suspect, left or dead", Unit::State, |host| text(host.state.as_str()))
-        .default_column(),
+    Field::new("state", "STATE", "fresh (up in tables), late, suspect, left or dead", Unit::State, |host| {
+        text(host.state.as_str())
+    })
+    .default_column(),
     Field::new("age_seconds", "AGE", "age of the latest metrics", Unit::Age, |host| Value::Number(host.age_hundredths))
         .default_column(),
 ];

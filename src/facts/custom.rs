@@ -60,7 +60,7 @@ pub(super) const KEYS: Fact = Fact::optional(
 pub(super) const PRINTED: Fact = Fact::optional(
     PRINTED_NUMBER,
     Kind::Report,
-    &[Field::new("facts_text", "FACTS", "the values of facts as text, exactly as printed", Unit::Facts, |host| {
+    &[Field::new("facts_text", "FACTS TEXT", "the values of facts as text, exactly as printed", Unit::Facts, |host| {
         Value::Facts(text_from_host(host))
     })],
     |bytes| read_printed(bytes).is_some(),

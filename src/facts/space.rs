@@ -31,7 +31,7 @@ const FIELDS: &[Field] = &[
     })
     .shown_in(Section::Disks, "Free in /tmp")
     .may_be_unknown(),
-    Field::new("free", "FREE", "free space in the directories configured as sense.paths", Unit::Amounts, |host| {
+    Field::new("free", "DISK FREE", "free space in the directories configured as sense.paths", Unit::Amounts, |host| {
         let dirs = from_host(host).map(|space| space.free).unwrap_or_default();
         Value::Amounts(dirs.into_iter().skip(1).map(|(name, free)| (name.to_owned(), free)).collect())
     })

@@ -41,6 +41,28 @@ fn get_and_set_preserve_rest_of_file() {
 }
 
 #[test]
+fn list_and_get_show_defaults() {
+    let sandbox = sandbox_with_settings(SETTINGS_TEXT);
+    check_stdout(&sandbox, "settings get -u --or-default client.port", "1981\n");
+    check_stdout(&sandbox, "settings get -u --or-default gossip.port", "4000\n");
+    for arguments in ["sense.checks.disk warn", "sense.paths.scratch /scratch", "pool.big.where cores>8"] {
+        check_stdout(&sandbox, &format!("settings set -u {arguments}"), "");
+    }
+    let listing = sandbox.run("settings list -u").stdout;
+    let rows: Vec<String> = listing.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    for row in [
+        "client.port default 1981",
+        "gossip.port file 4000",
+        "host.name default",
+        "pool.big.where file cores>8",
+        "sense.checks.disk file warn",
+        "sense.paths.scratch file /scratch",
+    ] {
+        assert!(rows.iter().any(|listed| listed == row), "{row}: {listing}");
+    }
+}
+
+#[test]
 fn set_and_keygen_create_config_dir() {
     let sandbox = Sandbox::new();
     let config_dir = sandbox.home.path().join(".config/peermon");
@@ -68,8 +90,15 @@ fn invalid_settings_get_daemon_error_and_are_not_written() {
     let sandbox = sandbox_with_settings(SETTINGS_TEXT);
     check_failure(&sandbox.run("settings set -u gossip.port 70000"), 2, "peermon.toml:3: '70000' is not a port", "");
     check_failure(&sandbox.run("settings set -u gossip.prot 1"), 2, "(did you mean 'gossip.port'?)", "");
-    let message = "entries of [sense.paths] can only be changed by editing";
-    check_failure(&sandbox.run("settings set -u sense.paths.scratch /scratch"), 2, message, "");
+    for (arguments, message) in [
+        ("sense.paths.scratch scratch", "must be absolute"),
+        ("sense.checks.disk loudly", "warn or drain"),
+        ("sense.checks.dsk warn", "did you mean 'sense.checks.disk'"),
+        ("pool.big cores>8", "pool.NAME.where"),
+        ("pool.big.where cores>", "pool big"),
+    ] {
+        check_failure(&sandbox.run(&format!("settings set -u {arguments}")), 2, message, "");
+    }
     check_failure(&sandbox.run("settings get --file none.toml log"), 2, "cannot read none.toml", "");
     assert_eq!(read_settings(&sandbox), SETTINGS_TEXT);
 }

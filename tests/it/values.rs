@@ -84,7 +84,7 @@ fn csv_has_no_formulas() {
 
 #[test]
 fn status_groups_hosts() {
-    assert!(normalized_stdout("status").ends_with("dead 1 node5 drained 2 node[3-4] fresh 3 node[1-2,10]"));
+    assert!(normalized_stdout("status").ends_with("dead 1 node5 drained 2 node[3-4] up 3 node[1-2,10]"));
     assert_eq!(normalized_stdout("status --json"), normalized_stdout("query --status --json"));
 }
 

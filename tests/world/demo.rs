@@ -213,6 +213,27 @@ fn suggested_commands_work() {
 }
 
 #[test]
+fn demo_shows_reservation_queue_and_seats() {
+    let demo = Demo::start(4);
+    let run = |arguments: &str| {
+        String::from_utf8(demo.shell(&format!("'{}' {arguments}", binary().display())).stdout).unwrap()
+    };
+    wait_until("a GPU is reserved and awaited", Duration::from_secs(20), || {
+        let listing: serde_json::Value = serde_json::from_str(&run("gpus --json")).unwrap();
+        listing["gpus"].as_array().unwrap().iter().any(|gpu| {
+            gpu["state"] == "reserved"
+                && gpu["host_waiting"] == 1
+                && gpu["user_names"][0].is_string()
+                && gpu["temperature_celsius"].is_number()
+        })
+    });
+    assert_eq!(demo.query(&["--all", "--where", "seat == lab1-02"]), "node1\n");
+    let report = run("doctor");
+    assert!(report.contains("loopback address of the demo") && !report.contains("kill "), "{report}");
+    demo.stop();
+}
+
+#[test]
 fn demo_has_cores_but_no_remote_drain() {
     let demo = Demo::start(2);
     assert_eq!(demo.query(&["--fields", "physical_cores", "--output", "csv"]), "physical_cores\n8\n");

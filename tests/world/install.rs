@@ -44,7 +44,7 @@ fn user_install_starts_daemon_and_prints_next_steps() {
     assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""), "no warnings");
     let install_output = outcome.stdout;
     let table: Vec<Vec<&str>> = install_output.lines().take(2).map(|line| line.split_whitespace().collect()).collect();
-    assert_eq!((table[0][0], table[1][0], table[1][1]), ("NAME", "ada", "fresh"), "{install_output}");
+    assert_eq!((table[0][0], table[1][0], table[1][1]), ("NAME", "ada", "up"), "{install_output}");
     assert_eq!(join_command(&install_output), "./install.sh --user --join 10.9.8.7:1288");
     check_contains(&install_output, &["get an invitation code here", "to your PATH:", "After a reboot"]);
     for link in ["smarterSSH", "autoMPIgen"] {

@@ -49,7 +49,7 @@ fn system_install_starts_daemon_and_prints_next_steps() {
     let Some(machine) = fresh_machine() else { return };
     let Outcome { stdout, stderr, code } = install(&machine, "");
     assert_eq!((code, stderr.as_str()), (Some(0), ""), "no warnings: {stdout}");
-    check_contains(&stdout, &["NAME ", "\nada   fresh ", "\n    sudo ./install.sh --join 10.9.8.7:1288\n"]);
+    check_contains(&stdout, &["NAME ", "\nada   up ", "\n    sudo ./install.sh --join 10.9.8.7:1288\n"]);
     assert!(stdout.contains(":\n    sudo /usr/local/bin/peermon invite\n"), "{stdout}");
     assert_eq!(machine.stdout_of("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
     let installed = machine.list_files("/usr/local");

@@ -237,7 +237,7 @@ fn d_prompts_for_reason_and_drains_host() {
     pane.press(&["Enter"]);
     pane.wait_for_screen("the host is drained", |lines| screen_contains(lines, "1 drained"));
     pane.press(&["u", "y"]);
-    pane.wait_for_screen("undrained", |lines| screen_contains(lines, "fresh") && !screen_contains(lines, "drained"));
+    pane.wait_for_screen("undrained", |lines| screen_contains(lines, " up ") && !screen_contains(lines, "drained"));
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn prints_one_snapshot_when_piped() {
     let output = Command::new(binary()).args(["top", "--ascii", "--socket"]).arg(daemon.socket()).output().unwrap();
     let lines: Vec<String> = String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
     assert_eq!((lines.len(), output.status.code()), (5, Some(0)), "{lines:?}");
-    assert!(lines[2].contains("node001  fresh") && lines[2].contains(".......... 0.0/8"), "{lines:?}");
+    assert!(lines[2].contains("node001  up ") && lines[2].contains(".......... 0.0/8"), "{lines:?}");
 }
 
 /// The exit code and all output of a command.
@@ -353,6 +353,22 @@ fn options_select_rows() {
         let (code, text) = run(&daemon, args);
         assert!(code == 2 && text.contains(expected), "{args}: {text}");
     }
+}
+
+#[test]
+fn gpu_rows_have_bars_and_are_filtered() {
+    let daemon = example::lab(12);
+    let Some(pane) = Pane::open(160, 30, &daemon.socket(), "--view gpus") else { return };
+    let count = |lines: &[String], text: &str| lines.iter().filter(|line| line.contains(text)).count();
+    pane.wait_for_screen("bars", |lines| {
+        screen_contains(lines, "87% █████████░") || screen_contains(lines, "87% #########.")
+    });
+    pane.send("/free\r");
+    pane.wait_for_screen("only free GPUs", |lines| count(lines, " GiB ") >= 7 && count(lines, "87%") == 0);
+    pane.press(&["Escape"]);
+    pane.wait_for_screen("all GPUs", |lines| count(lines, "87%") == 9);
+    pane.send("/user2\r");
+    pane.wait_for_screen("the GPUs of one user", |lines| count(lines, "87%") == 3 && count(lines, " 0% ") == 0);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::check::DoctorCheck;
 use super::files::ConfigFiles;
 use super::input::CheckInput;
+use crate::cli::demo;
 use crate::cli::render::doctor::Finding;
 use crate::config::DaemonSettings;
 use crate::daemon;
@@ -58,6 +59,9 @@ pub(crate) fn check_address(input: &CheckInput, config_files: &ConfigFiles) -> F
         }
         None => return DoctorCheck::Address.skip("cannot read the settings (see files)"),
     };
+    if demo::is_demo(&input.selected_daemon) {
+        return DoctorCheck::Address.ok(format!("{address}, a loopback address of the demo"));
+    }
     let bound_address = match (&input.running, &input.settings) {
         (Ok(running), _) => running.checkup.as_ref().and_then(|checkup| checkup.bound),
         (Err(_), Ok(settings)) => settings.advertise.filter(IpAddr::is_loopback),

@@ -24,8 +24,8 @@ pub type TimeFormatter<'a> = &'a dyn Fn(u64) -> String;
 fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
     match metric {
         "load_percent" => ("LOAD", " %"),
-        "memory_used_percent" => ("MEMORY", " %"),
-        "gpus_busy_percent" => ("GPUS", " %"),
+        "memory_used_percent" => ("MEM USED", " %"),
+        "gpus_busy_percent" => ("GPUS BUSY", " %"),
         "users" => ("USERS", ""),
         _ => ("", ""),
     }
@@ -44,12 +44,16 @@ pub fn trim_to_last(span: &HistorySpan, seconds: u64) -> HistorySpan {
     HistorySpan { figures: span.figures.iter().map(trim_series).collect(), ..*span }
 }
 
-/// Downsamples a series to at most `max_points` maxima.
+/// Downsamples a series to at most `max_points` means.
 fn downsample(values: &[Option<u16>], max_points: usize) -> Vec<Option<u16>> {
-    values.chunks(values.len().div_ceil(max_points).max(1)).map(|chunk| chunk.iter().flatten().max().copied()).collect()
+    let mean = |chunk: &[Option<u16>]| {
+        let sum: usize = chunk.iter().flatten().map(|value| usize::from(*value)).sum();
+        sum.checked_div(chunk.iter().flatten().count())?.try_into().ok()
+    };
+    values.chunks(values.len().div_ceil(max_points).max(1)).map(mean).collect()
 }
 
-/// One sparkline per metric.
+/// One sparkline of the means per metric. A percentage fills its bar at 100 %, and a count at its maximum.
 #[must_use]
 pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
     let line = |series: &MetricSeries| {
@@ -57,16 +61,16 @@ pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
         let max_value = peaks.iter().flatten().max().copied()?;
         let mean_values: Vec<u64> = series.mean.iter().flatten().map(|value| (*value).into()).collect();
         let (heading, unit) = heading_and_unit(&series.figure);
-        let full_scale = if unit.is_empty() { max_value.max(1) } else { max_value.max(FULL_PERCENT) };
+        let full_scale = if unit.is_empty() { max_value.max(1) } else { FULL_PERCENT };
         let spark_chars = if is_ascii { SPARK_CHARS_ASCII } else { SPARK_CHARS };
         let to_spark_char = |value: Option<u16>| {
             value.map_or(" ", |value| {
-                spark_chars[usize::from(value) * (spark_chars.len() - 1) / usize::from(full_scale)]
+                spark_chars[usize::from(value.min(full_scale)) * (spark_chars.len() - 1) / usize::from(full_scale)]
             })
         };
-        let sparkline: String = downsample(peaks, SPARKLINE_LEN_MAX).into_iter().map(to_spark_char).collect();
+        let sparkline: String = downsample(&series.mean, SPARKLINE_LEN_MAX).into_iter().map(to_spark_char).collect();
         let mean = mean_values.iter().sum::<u64>() / (mean_values.len() as u64).max(1);
-        Some(format!("{heading:<7} {sparkline}  mean {mean}{unit}, max {max_value}{unit}\n"))
+        Some(format!("{heading:<9} {sparkline}  mean {mean}{unit}, max {max_value}{unit}\n"))
     };
     span.figures.iter().filter_map(line).collect()
 }
@@ -229,10 +233,27 @@ mod tests {
         let event =
             LabEvent { ago_seconds: 9, name: "node7".parse().unwrap(), what: "dead".to_owned(), reason: String::new() };
         let text = format_host(&host_history, &day, &[event], &format_time, false);
-        let expected = "node7: dead, last seen at -2\nLOAD    ▁ ▄█  mean 50 %, max 200 %\n\n\
+        let expected = "node7: dead, last seen at -2\nLOAD      ▁ ▄█  mean 50 %, max 200 %\n\n\
                         TIME  LOAD   MAX\n-902  0 %    0 %\n-602  -      -\n-302  50 %   100 %\n-2    100 %  200 %\n\n-9  node7  dead\n";
         assert_eq!(text, expected);
         assert_eq!(trim_to_last(&day, 400).figures[0].mean, [Some(50), Some(100)]);
+    }
+
+    #[test]
+    fn sparkline_draws_means_rather_than_peaks() {
+        let load = series("load_percent", &[Some(15), Some(45)], &[Some(120), Some(126)]);
+        let span = HistorySpan { step_seconds: 300, ended_seconds: 0, figures: vec![load] };
+        assert_eq!(sparklines(&span, false), "LOAD      ▂▄  mean 30 %, max 126 %\n");
+        assert_eq!(downsample(&[Some(0), Some(100), None, None], 2), [Some(50), None]);
+    }
+
+    #[test]
+    fn each_heading_has_one_meaning() {
+        let history = ["memory_used_percent", "gpus_busy_percent"].map(|metric| heading_and_unit(metric).0);
+        let mut seen = std::collections::BTreeSet::new();
+        for heading in crate::facts::FIELDS.iter().map(|field| field.heading).chain(history) {
+            assert!(seen.insert(heading), "{heading}");
+        }
     }
 
     #[test]

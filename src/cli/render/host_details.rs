@@ -67,7 +67,6 @@ pub fn host(
 fn state_cell(host: &HostView) -> Cell {
     let cell = cell(&"state".parse().expect("state is a field"), host);
     match cell.text.as_str() {
-        "fresh" => Cell { text: "up".to_owned(), ..cell },
         "warning" | "failing" => Cell { text: format!("up, {}", cell.text), ..cell },
         "late" => Cell { text: "up, but its latest report is late".to_owned(), ..cell },
         _ => cell,

@@ -224,6 +224,7 @@ fn state_cell(host: &HostView) -> Cell {
         (true, None) if host.collector => ("collector", emphasis),
         (true, _) if !host.collector && drain_of(host).is_some() => ("drained", Emphasis::Warning),
         (_, Some(severity)) => (severity.as_str(), severity_emphasis(severity)),
+        (_, None) if host.state == HostState::Fresh => ("up", emphasis),
         (_, None) => (host.state.as_str(), emphasis),
     };
     Cell { text: text.to_owned(), emphasis }

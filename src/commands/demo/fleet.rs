@@ -14,6 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::gpu_job;
 use super::simulated_host::DemoMachine;
 use crate::cli::demo::{DIRECTORY_PREFIX, MARKER_FILE};
 use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, HostTable};
@@ -104,7 +105,7 @@ impl DemoFleet {
         Ok(fleet)
     }
 
-    /// Writes the seed list and a new cluster key, which keeps other daemons out.
+    /// Writes the settings, the seed list and a new cluster key, which keeps other daemons out.
     fn write_settings(&self, count: usize) -> io::Result<()> {
         let settings_dir = self.dir.config_dir().join("peermon");
         create_private_dir(&self.dir.config_dir())?;
@@ -112,6 +113,7 @@ impl DemoFleet {
         File::create(self.dir.path.join(MARKER_FILE))?;
         create_private_dir(&self.dir.path.join("log"))?;
         atomic_file::create(&settings_dir.join("gossip.key"), &new_key_file(&entropy::random_bytes()), None)?;
+        fs::write(settings_dir.join("peermon.toml"), "[host]\nshare_users = true\n")?;
         let seeds: String = (0..count.min(MAX_SEEDS)).map(|index| format!("{}\n", address(index))).collect();
         fs::write(settings_dir.join("machines.txt"), seeds)
     }
@@ -134,6 +136,7 @@ impl DemoFleet {
             .args(["--port", &port.to_string(), "--client-port", &client_port.to_string()])
             .args(["--advertise", &address(index).to_string(), "--name", &name])
             .args(["--label", &format!("room={}", machine.room()), "--log", "warn"])
+            .args(machine.seat().into_iter().flat_map(|seat| ["--label".to_owned(), format!("seat={seat}")]))
             .args(is_collector.then_some("--collector"))
             .arg("--proc-root")
             .arg(&proc_root)
@@ -185,6 +188,14 @@ impl DemoFleet {
             write_files(&member.proc_root, member.machine.dynamic_files()).map_err(|error| self.dir.to_error(error))?;
         }
         Ok(())
+    }
+
+    /// Keeps the simulated reservation and queue alive.
+    pub fn renew_gpu_jobs(&self) {
+        for member in self.members.iter().filter(|member| member.is_alive && member.machine.has_reserved_gpu()) {
+            // The user may have killed the daemon, and one that is still starting gets the next renewal.
+            let _ = gpu_job::renew(&member.socket);
+        }
     }
 
     /// Fails if any daemon has exited.

@@ -2,6 +2,7 @@
 
 pub mod args;
 mod fleet;
+mod gpu_job;
 mod simulated_host;
 
 use std::borrow::Cow;
@@ -60,6 +61,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let mut view = DemoView { screen: Screen::new(console), refreshes: 0 };
     loop {
+        fleet.renew_gpu_jobs();
         view.refresh(&fleet, console)?;
         if shutdown.arrives_within(REFRESH_INTERVAL) {
             if console.is_terminal() {

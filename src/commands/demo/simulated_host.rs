@@ -34,6 +34,14 @@ const GPU_BYTES: u64 = 64 << 30;
 const DRAINED_HOST_INDEX: usize = 6;
 const DRAIN_REASON: &str = "new fan on Monday";
 
+/// The number of the host whose first GPU runs a job with a reservation.
+const RESERVED_HOST_INDEX: usize = 2;
+
+/// The simulated process that uses the busy GPUs. Its owner is the owner of its directory.
+const GPU_PROCESS: u32 = 4242;
+
+const KFD_DIR: &str = "sysfs/class/kfd/kfd";
+
 /// The time constant of the load average, shortened so that changes are visible.
 const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(8);
 
@@ -48,7 +56,7 @@ const WARM_UP_STEPS: u32 = 8;
 #[derive(Clone, Debug)]
 pub struct DemoMachine {
     model: HardwareModel,
-    is_drained: bool,
+    index: usize,
     /// The number of runnable processes.
     runnable: u32,
     /// The time until the jobs change.
@@ -63,8 +71,7 @@ impl DemoMachine {
         let model = MODELS[index % MODELS.len()];
         let days = 1 + rng.below(90) as u64;
         let uptime = Duration::from_secs(days * 86_400 + rng.below(86_400) as u64);
-        let is_drained = index == DRAINED_HOST_INDEX;
-        let mut machine = Self { model, is_drained, runnable: 0, job_time_left: Duration::ZERO, load: 0.0, uptime };
+        let mut machine = Self { model, index, runnable: 0, job_time_left: Duration::ZERO, load: 0.0, uptime };
         for _ in 0..WARM_UP_STEPS {
             machine.advance(LOAD_TIME_CONSTANT, rng);
         }
@@ -74,6 +81,18 @@ impl DemoMachine {
     /// The value of its `room` label.
     pub fn room(&self) -> &'static str {
         self.model.room
+    }
+
+    /// The value of its `seat` label, if it is a workstation.
+    pub fn seat(&self) -> Option<String> {
+        let is_in_room = |index: &usize| MODELS[index % MODELS.len()].room == self.room();
+        let number = (0..=self.index).filter(is_in_room).count();
+        self.model.is_workstation.then(|| format!("{}-{number:02}", self.room()))
+    }
+
+    /// Whether a job with a reservation keeps its first GPU busy.
+    pub fn has_reserved_gpu(&self) -> bool {
+        self.index == RESERVED_HOST_INDEX
     }
 
     /// Advances the simulation.
@@ -112,7 +131,10 @@ impl DemoMachine {
             let path = format!("sysfs/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
             files.push((path, format!("{core}\n")));
         }
-        if self.is_drained {
+        if self.model.gpus > 0 {
+            files.push((format!("{GPU_PROCESS}/comm"), "train\n".to_owned()));
+        }
+        if self.index == DRAINED_HOST_INDEX {
             files.push(("etc/peermon/drain".to_owned(), format!("{DRAIN_REASON}\n")));
         }
         for gpu in 0..self.model.gpus {
@@ -122,6 +144,9 @@ impl DemoMachine {
                 file("vendor", "0x1002"),
                 file("product_name", "Instinct MI210"),
                 file("mem_info_vram_total", &total),
+                file(&format!("drm/renderD{gpu}/dev"), ""),
+                (format!("{KFD_DIR}/topology/nodes/{gpu}/gpu_id"), format!("{}\n", gpu + 1)),
+                (format!("{KFD_DIR}/topology/nodes/{gpu}/properties"), format!("drm_render_minor {gpu}\n")),
             ]);
         }
         files
@@ -142,9 +167,11 @@ impl DemoMachine {
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
         // The fraction of busy GPUs equals the fraction of busy cores.
-        let busy_gpus = (gpus * runnable).div_ceil(cores);
+        let busy_gpus = (gpus * runnable).div_ceil(cores).max(self.has_reserved_gpu().into());
         for gpu in 0..gpus {
-            let (percent, bytes) = if gpu < busy_gpus { (93, GPU_BYTES / 10 * 7) } else { (0, GPU_BYTES / 100) };
+            let (percent, bytes, celsius) = if gpu < busy_gpus { (93, GPU_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
+            files.push((gpu_file(gpu, "hwmon/hwmon0/temp1_input"), format!("{}\n", (celsius + gpu % 3) * 1_000)));
+            files.push((format!("{KFD_DIR}/proc/{GPU_PROCESS}/vram_{}", gpu + 1), format!("{bytes}\n")));
             files.push((gpu_file(gpu, "gpu_busy_percent"), format!("{percent}\n")));
             files.push((gpu_file(gpu, "mem_info_vram_used"), format!("{bytes}\n")));
         }

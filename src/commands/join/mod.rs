@@ -187,12 +187,12 @@ impl JoinTarget {
         let mut file = SettingsFile::open(&SettingsFileArgs { user: self.realm == DaemonScope::User, file: None })?;
         let network_changed = network != self.settings.network;
         if network_changed {
-            file.set("gossip.network".parse().expect("the setting exists"), &[network.as_str().to_owned()])?;
+            file.set(&"gossip.network".parse().expect("the setting exists"), &[network.as_str().to_owned()])?;
         }
         let key_path = self.key_path();
         atomic_file::replace_secret(key_path, &keys, keygen::key_file_group(key_path))
             .map_err(|error| write_failure(key_path, &error))?;
-        file.set("gossip.require_key".parse().expect("the setting exists"), &["true".to_owned()])?;
+        file.set(&"gossip.require_key".parse().expect("the setting exists"), &["true".to_owned()])?;
         Ok(network_changed)
     }
 

@@ -10,7 +10,9 @@ use crate::config::edit::SettingName;
 const EXAMPLES: &[(&str, &str)] = &[
     ("sudo peermon settings set gossip.interval 5", "Report every 5 seconds after the next restart"),
     ("peermon settings set --user host.labels rack=7 gpu=a100", "Set a list in your own settings"),
-    ("peermon settings get gossip.port", "Print the port, if the file sets one"),
+    ("sudo peermon settings set sense.checks.disk warn", "Enable a health check"),
+    ("peermon settings get gossip.port", "Print the port"),
+    ("peermon settings list", "List all settings and their defaults"),
     ("peermon settings check --file new.toml", "Check a file before deploying it"),
 ];
 
@@ -26,10 +28,12 @@ pub struct SettingsArgs {
 /// The subcommands of `peermon settings`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SettingsAction {
-    /// Print a setting's value, or nothing if the file does not set it
+    /// Print a setting's value
     Get(GetArgs),
     /// Change one setting and keep the rest of the file
     Set(SetArgs),
+    /// List all settings with their values or defaults
+    List(SettingsFileArgs),
     /// Check the file for errors
     Check(SettingsFileArgs),
 }
@@ -40,6 +44,9 @@ pub struct GetArgs {
     /// Setting name, such as gossip.interval
     #[arg(value_name = "KEY")]
     pub name: SettingName,
+    /// Print the default if the file does not set KEY, even if the output is not a terminal
+    #[arg(long)]
+    pub or_default: bool,
     /// The file to read.
     #[command(flatten)]
     pub file: SettingsFileArgs,

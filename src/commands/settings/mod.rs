@@ -1,6 +1,7 @@
 //! `peermon settings`: reads, changes and checks `peermon.toml`.
 
 pub mod args;
+mod defaults;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use super::daemon::settings_failure;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::hostfile::HostfileFormat;
+use crate::cli::render::table::format_plain;
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::edit::SettingName;
 use crate::config::file::{FileSettings, SettingsFileError};
@@ -20,18 +22,24 @@ use crate::dns::{OwnerName, Zone};
 use crate::model::parse::excerpt;
 use crate::os::fs::{atomic_file, text_file};
 use args::{GetArgs, SetArgs, SettingsAction, SettingsFileArgs};
+use defaults::default_value;
 
 /// Reads, changes or checks the file.
 pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> {
     match action {
-        SettingsAction::Get(GetArgs { name, file }) => {
-            let SettingsFile { path, text, .. } = SettingsFile::open(file)?;
-            let values = edit::get(&path, &text, *name).map_err(invalid_file_failure)?;
+        SettingsAction::Get(GetArgs { name, or_default, file }) => {
+            let file = SettingsFile::open(file)?;
+            let mut values = file.get(name)?;
+            // Scripts rely on empty output for a setting that the file does not have.
+            if values.is_empty() && (*or_default || console.is_terminal()) {
+                values.extend(default_value(name, &file.paths));
+            }
             console.print(&values.into_iter().map(|value| value + "\n").collect::<String>())?;
         }
         SettingsAction::Set(SetArgs { name, values, file }) => {
-            SettingsFile::open(file)?.set(*name, values)?;
+            SettingsFile::open(file)?.set(name, values)?;
         }
+        SettingsAction::List(file) => console.print(&SettingsFile::open(file)?.list()?)?,
         SettingsAction::Check(file) => {
             let file = SettingsFile::open(file)?;
             let settings = file.check()?;
@@ -75,8 +83,26 @@ impl SettingsFile {
         Ok(file)
     }
 
+    fn get(&self, name: &SettingName) -> Result<Vec<String>, Failure> {
+        edit::get(&self.path, &self.text, name).map_err(invalid_file_failure)
+    }
+
+    /// A table of all settings with their values and sources.
+    fn list(&self) -> Result<String, Failure> {
+        self.check()?;
+        let mut rows = vec![["KEY", "SOURCE", "VALUE"].map(str::to_owned).to_vec()];
+        for name in edit::names(&self.path, &self.text).map_err(invalid_file_failure)? {
+            let (source, value) = match self.get(&name)? {
+                values if values.is_empty() => ("default", default_value(&name, &self.paths).unwrap_or_default()),
+                values => ("file", values.join(" ")),
+            };
+            rows.push(vec![name.to_string(), source.to_owned(), value]);
+        }
+        Ok(format_plain(&rows))
+    }
+
     /// Sets `name` and saves the file, if that changes it and the result is valid.
-    pub fn set(&mut self, name: SettingName, values: &[String]) -> Result<(), Failure> {
+    pub fn set(&mut self, name: &SettingName, values: &[String]) -> Result<(), Failure> {
         let text = edit::set(&self.path, &self.text, name, values).map_err(invalid_file_failure)?;
         if text != self.text {
             self.text = text;

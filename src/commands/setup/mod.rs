@@ -131,7 +131,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let FileSettings { gossip, client, .. } = file.check()?;
     let (ports_in_use, user_ports) = (PortsInUse::snapshot(), Ports::default_for_uid(privileges::current_uid()));
     let mut save_port = |name: &str, port: Port| {
-        file.set(name.parse().expect("the setting exists"), &[port.to_string()]).map(|()| port)
+        file.set(&name.parse().expect("the setting exists"), &[port.to_string()]).map(|()| port)
     };
     let port = match gossip.port {
         Some(port) => port,

@@ -126,7 +126,7 @@ impl<'a> NetworkFiles<'a> {
             return Ok(());
         }
         self.mark_restart_needed()?;
-        self.settings.set("gossip.require_key".parse().expect("the setting exists"), &[is_required.to_string()])
+        self.settings.set(&"gossip.require_key".parse().expect("the setting exists"), &[is_required.to_string()])
     }
 
     /// Saves the choice to run without a key, and restricts an empty allowlist to the local networks.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::cli::render::{Style, gpus};
+use crate::cli::render::Style;
+use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search;
 use crate::cli::trends::Trends;
 use crate::client::HostTable;
@@ -48,7 +49,7 @@ pub enum View {
 pub(crate) enum Row {
     Group { title: String, hosts: Vec<usize> },
     Host(usize),
-    Gpu { host: usize, text: String },
+    Gpu { host: usize, text: String, gpu: GpuRow },
 }
 
 /// The host table and its arrangement on screen.
@@ -66,6 +67,8 @@ pub(crate) struct Listing {
     /// The typed filter. It has no effect while it is invalid.
     pub search: String,
     pub search_error: Option<String>,
+    /// For each host, whether the typed filter selects all of its GPUs.
+    search_matches: Vec<bool>,
     /// The indices of all hosts in name order.
     by_name: Vec<usize>,
     /// The indices of the hosts that match the filters.
@@ -92,6 +95,7 @@ impl Listing {
             filters,
             search: String::new(),
             search_error: None,
+            search_matches: Vec::new(),
             by_name: Vec::new(),
             matching: Vec::new(),
             rows: Vec::new(),
@@ -213,13 +217,24 @@ impl Listing {
 
     fn filter_and_sort(&mut self) {
         let hosts = &self.table.hosts;
-        let search_matches = search::match_hosts(&self.search, &self.table, true);
+        let text = self.search.trim().to_lowercase();
+        let has_named_gpu = |host: &HostView| {
+            self.view == View::Gpus && !text.is_empty() && gpus::rows(host).iter().any(|gpu| is_named(gpu, &text))
+        };
+        // As an expression, `free` would mean the hosts that have free disk space.
+        let search_matches = if hosts.iter().any(has_named_gpu) {
+            Ok(search::match_text(&text, hosts))
+        } else {
+            search::match_hosts(&self.search, &self.table, true)
+        };
+        self.search_error = search_matches.as_ref().err().cloned();
+        let search_matches = search_matches.unwrap_or_else(|_| vec![true; hosts.len()]);
         let is_match = |index: &usize| {
-            search_matches.as_ref().map_or(true, |search_matches| search_matches[*index])
+            (search_matches[*index] || has_named_gpu(&hosts[*index]))
                 && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
         };
         self.matching = self.by_name.iter().copied().filter(is_match).collect();
-        self.search_error = search_matches.err();
+        self.search_matches = search_matches;
         // The sorts are stable, so names break ties.
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
         self.matching.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
@@ -236,7 +251,12 @@ impl Listing {
 
     fn build_rows(&mut self) {
         let hosts = &self.table.hosts;
-        let gpu_rows = |index: &usize| if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
+        let text = self.search.trim().to_lowercase();
+        let gpu_rows = |index: &usize| {
+            let mut rows = if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
+            rows.retain(|gpu| self.search_matches[*index] || is_named(gpu, &text));
+            rows
+        };
         let group_value = |index: &usize| {
             hosts[*index]
                 .labels
@@ -265,12 +285,18 @@ impl Listing {
                 match self.view {
                     View::Hosts => self.rows.push(Row::Host(host)),
                     View::Gpus => {
-                        self.rows.extend(lines.by_ref().take(gpu_rows(&host).len()).map(|text| Row::Gpu { host, text }))
+                        let rows = gpu_rows(&host).into_iter().zip(lines.by_ref());
+                        self.rows.extend(rows.map(|(gpu, text)| Row::Gpu { host, text, gpu }));
                     }
                 }
             }
         }
     }
+}
+
+/// Whether lower-case `text` is the state of `gpu` or part of the name of one of its users.
+fn is_named(gpu: &GpuRow, text: &str) -> bool {
+    gpu.state.as_str() == text || gpu.user_names.iter().any(|name| name.to_lowercase().contains(text))
 }
 
 /// Higher values sort first, and unknown ones last.

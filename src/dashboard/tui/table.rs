@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Span;
 
+use super::gpu_bars::GpuBars;
 use super::listing::{Listing, Row, SortKey, View};
 use crate::cli::render::units;
 use crate::cli::search;
@@ -34,7 +35,7 @@ impl Theme {
         percent.map_or(' ', |percent| levels[usize::from(percent.min(100)) * (levels.len() - 1) / 100])
     }
 
-    fn bar(self, fraction: f64, width: usize) -> String {
+    pub(super) fn bar(self, fraction: f64, width: usize) -> String {
         let (full, empty) = if self.ascii { ("#", ".") } else { ("█", "░") };
         let filled = ((fraction * width as f64).round() as usize).min(width);
         full.repeat(filled) + &empty.repeat(width - filled)
@@ -91,8 +92,8 @@ impl Column {
 }
 
 /// The width of a bar on normal and on narrow terminals.
-const BAR_WIDTH: usize = 10;
-const NARROW_BAR_WIDTH: usize = 5;
+pub(super) const BAR_WIDTH: usize = 10;
+pub(super) const NARROW_BAR_WIDTH: usize = 5;
 
 /// The width that the main columns need with full bars, excluding the name.
 const MAIN_COLUMNS_WIDTH: usize = 72;
@@ -186,7 +187,8 @@ pub(super) fn totals(listing: &Listing, indices: &[usize]) -> String {
         .filter_map(Gpus::from_host)
         .fold((0, 0), |(free, total), gpus| (free + gpus.free_count().unwrap_or(0), total + gpus.list.len()));
     let gpus = if total > 0 { format!(", {free} of {total} GPUs") } else { String::new() };
-    format!("{text}; free: {cores} cores, {}{gpus}", units::format_bytes(memory << 20))
+    let plural = if cores == 1 { "" } else { "s" };
+    format!("{text}; free: {cores} core{plural}, {}{gpus}", units::format_bytes(memory << 20))
 }
 
 /// Draws the headings, and below them the rows from `first_row` on.
@@ -194,6 +196,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
     let (left, width, bold) =
         (area.x + TAG_MARGIN as u16, usize::from(area.width), Style::new().add_modifier(Modifier::BOLD));
     let columns = columns(listing, width);
+    let gpu_bars = GpuBars::new(listing, width.saturating_sub(TAG_MARGIN));
     let draw_cells = |buffer: &mut Buffer, y: u16, cell: &dyn Fn(Column, usize) -> (String, Style)| {
         let mut x = left;
         for &(column, width) in &columns {
@@ -206,8 +209,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
         (View::Hosts, true) => draw_text(buffer, left, area.y, "No matching hosts", width, bold),
         (View::Gpus, true) => draw_text(buffer, left, area.y, "No matching GPUs", width, bold),
         (View::Gpus, false) => {
-            // The values are wider than either heading, so the longer one takes up padding.
-            draw_text(buffer, left, area.y, &listing.gpu_heading.replace("    MEMORY", "  MEM USED"), width, bold);
+            draw_text(buffer, left, area.y, &gpu_bars.heading(), width, bold);
         }
         (View::Hosts, false) => draw_cells(buffer, area.y, &|column, _| {
             let is_sorted = column.sort_key() == Some(listing.sort);
@@ -219,7 +221,9 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
             Row::Group { title, hosts } => {
                 draw_text(buffer, area.x, y, &format!("{title}: {}", totals(listing, hosts)), width, bold)
             }
-            Row::Gpu { text, .. } => draw_text(buffer, left, y, text, width, Style::new()),
+            Row::Gpu { text, gpu, .. } => {
+                buffer.set_line(left, y, &gpu_bars.row(text, gpu, theme), area.width.saturating_sub(TAG_MARGIN as u16));
+            }
             Row::Host(host) => draw_cells(buffer, y, &|column, width| {
                 cell(column, &listing.table.hosts[*host], listing, now, width, theme)
             }),
@@ -355,7 +359,7 @@ fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
         HostState::Fresh | HostState::Late if drain_of(host).is_some() => ("drained", Some(Color::Yellow)),
         _ if severity == Some(Severity::Failing) => ("failing", Some(Color::Red)),
         _ if severity == Some(Severity::Warning) => ("warning", Some(Color::Yellow)),
-        HostState::Fresh => ("fresh", Some(Color::Green)),
+        HostState::Fresh => ("up", Some(Color::Green)),
         HostState::Late => ("late", Some(Color::Yellow)),
         HostState::Suspect => ("suspect", Some(Color::Red)),
         HostState::Left | HostState::Dead => (host.state.as_str(), Some(Color::DarkGray)),
@@ -363,7 +367,7 @@ fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
     (text.to_owned(), colour.map_or(Style::new(), |colour| theme.foreground(colour)))
 }
 
-fn usage_style(fraction: f64, theme: Theme) -> Style {
+pub(super) fn usage_style(fraction: f64, theme: Theme) -> Style {
     theme.foreground(match fraction {
         fraction if fraction < 0.5 => Color::Green,
         fraction if fraction < 0.9 => Color::Yellow,

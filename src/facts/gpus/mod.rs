@@ -45,7 +45,7 @@ pub(super) const USAGE: Fact = Fact::optional(
             number(counts(host).and_then(|(_, free)| free))
         })
         .may_be_unknown(),
-        Field::new("gpu_memory_free_bytes", "GPU FREE", "most free memory on any one GPU", Unit::Bytes, |host| {
+        Field::new("gpu_memory_free_bytes", "GPU MEM FREE", "most free memory on any one GPU", Unit::Bytes, |host| {
             number(Gpus::from_host(host).and_then(|gpus| gpus.max_free_memory()))
         })
         .may_be_unknown(),

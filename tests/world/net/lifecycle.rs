@@ -23,7 +23,7 @@ fn up_deploys_and_starts_daemon_on_every_host() {
     let rows: Vec<Vec<&str>> = up.stdout.lines().map(|line| line.split_whitespace().take(2).collect()).collect();
     assert_eq!(rows[0], ["NAME", "STATE"]);
     for name in ["node1", "node2", "node3"] {
-        assert!(rows.contains(&vec![name, "fresh"]), "{}", up.stdout);
+        assert!(rows.contains(&vec![name, "up"]), "{}", up.stdout);
     }
     let export = format!("export PEERMON_CLIENT_PORT={CLIENT_PORT} PATH=\"$PATH:{NET_DIR}/bin\"\n");
     assert!(up.stderr.starts_with("peermon net: 3 hosts are up") && up.stderr.contains(&export), "{up:?}");

@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { UNKNOWN, bytes, duration, ratio } from "./format.js";
 import { freeGpus, labelGroups } from "./summary.js";
 import { table } from "./table.js";
-import { badge, hostLink, meter, usageTone } from "./widgets.js";
+import { badge, hostLink, meter } from "./widgets.js";
 
 /** @import { Host, Trends } from "./api.js" */
 /** @import { Column } from "./table.js" */
@@ -34,10 +34,11 @@ function stateLabel(host) {
 }
 
 /** @param {Host} host */
-function memoryCell({ memory_free, memory_total }) {
-  const free = ratio(memory_free, memory_total);
-  return meter(free, bytes(memory_free), bytes(memory_total), usageTone(1 - (free ?? 0)));
-}
+const memoryUsed = ({ memory_free, memory_total }) =>
+  memory_free === null || memory_total === null ? null : memory_total - memory_free;
+
+/** @param {Host} host */
+const memoryShare = (host) => ratio(memoryUsed(host), host.memory_total);
 
 /** @param {Host} host */
 function gpuCell(host) {
@@ -64,7 +65,12 @@ export function hostTable(hosts, trends) {
       cell: (host) => meter(loadShare(host), host.load?.toFixed(1) ?? UNKNOWN, String(host.cores)),
     },
     { id: "trend", title: "Load, 10 min", shownIf: trend, cell: trend },
-    { id: "memory", title: "Memory free", largestFirst: true, value: (host) => host.memory_free, cell: memoryCell },
+    {
+      id: "memory",
+      title: "Memory used",
+      value: memoryShare,
+      cell: (host) => meter(memoryShare(host), bytes(memoryUsed(host)), bytes(host.memory_total)),
+    },
     {
       id: "gpus",
       title: "GPUs free",

@@ -92,7 +92,7 @@ export function labelGroups(hosts) {
   const label = route.group;
   return groupBy(hosts, ({ labels }) => (Object.hasOwn(labels, label) ? labels[label] : "")).map(([name, rows]) => ({
     name: label && (name || `No ${label}`),
-    summary: `${sum(rows, isUp)}/${rows.length} up · ${count(sum(rows, freeCores))} cores free`,
+    summary: `${sum(rows, isUp)}/${rows.length} up · ${plural(Math.round(sum(rows, freeCores)), "core")} free`,
     rows,
   }));
 }

@@ -1,0 +1,85 @@
+//! The defaults of the settings, as they would be written in the file.
+
+use crate::config::edit::SettingName;
+use crate::config::paths::DaemonPaths;
+
+/// A setting that is missing here is off or is detected at run time.
+const DEFAULTS: &[(&str, &str)] = &[
+    ("log", "info"),
+    ("gossip.port", "1288"),
+    ("gossip.interval", "20"),
+    ("gossip.network", "default"),
+    ("gossip.max_datagram", "1200"),
+    ("gossip.require_key", "false"),
+    ("gossip.authentic", "true"),
+    ("gossip.discovery", "true"),
+    ("host.collector", "false"),
+    ("host.console", "avoid"),
+    ("host.share_presence", "true"),
+    ("host.share_users", "false"),
+    ("sense.gpu_idle_memory", "10"),
+    ("sense.gpu_idle_processes", "0"),
+    ("sense.gpu_integrated", "false"),
+    ("history.hours", "24"),
+    ("history.people", "false"),
+    ("client.port", "1981"),
+    ("client.tcp", "true"),
+    ("choose.policy", "balanced"),
+    ("choose.cpu_delta", "0.1"),
+    ("choose.mem_delta", "1G"),
+    ("ssh.program", "ssh"),
+    ("ssh.probe", "true"),
+    ("ssh.sticky", "false"),
+    ("ssh.gpu_idle_timeout", "30m"),
+    ("mpigen.format", "openmpi"),
+    ("dns.name", "peermon"),
+    ("dns.server", "127.0.0.1"),
+    ("dns.count", "5"),
+    ("dns.ttl", "30"),
+    ("dns.hysteresis", "15"),
+];
+
+/// The value that applies if no file sets `name`. `paths` are those of the daemon that reads the file.
+pub(super) fn default_value(name: &SettingName, paths: &DaemonPaths) -> Option<String> {
+    match name.to_string().as_str() {
+        "gossip.machines" => Some(paths.seeds.display().to_string()),
+        "gossip.valid_ips" => Some(paths.valid_ips.display().to_string()),
+        "gossip.key_file" => Some(paths.key.display().to_string()),
+        name => DEFAULTS.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::file::FileSettings;
+    use crate::config::paths::DaemonScope;
+    use crate::config::{DaemonConfigSources, Environment, edit};
+
+    #[test]
+    fn writing_the_defaults_changes_nothing() {
+        let (flags, environment) = (FileSettings::default(), Environment::default());
+        let source = DaemonConfigSources { flags, realm: DaemonScope::System, environment };
+        let paths = source.paths().unwrap();
+        let text = DEFAULTS.iter().fold(String::new(), |text, (name, value)| {
+            edit::set(&paths.settings, &text, &name.parse().unwrap(), &[(*value).to_owned()]).unwrap()
+        });
+        let merge = |text: &str| {
+            let (file, unknown_keys) = FileSettings::parse(&paths.settings, text).unwrap();
+            source.merge(paths.clone(), file, unknown_keys).unwrap()
+        };
+        assert_eq!(merge(&text), merge(""));
+    }
+
+    #[test]
+    fn reference_documents_the_same_defaults() {
+        let reference = include_str!("../../../docs/reference.md");
+        for (name, value) in DEFAULTS {
+            let is_documented = |row: &str| {
+                let cells: Vec<&str> = row.split('|').collect();
+                matches!(cells[..], [_, keys, defaults, ..] if keys.contains(&format!("`{name}`")) && defaults.contains(value))
+            };
+            assert!(reference.lines().any(is_documented), "{name} = {value}");
+        }
+    }
+}
