@@ -19,7 +19,7 @@ fn words(text: &str) -> String {
 fn host_table_shows_problems_but_csv_does_not() {
     let daemon = FakeDaemon::with_hosts(troubled_lab::hosts());
     let query = |options: &str| run_against(&daemon, &format!("query --all --sort name --fields name,state {options}"));
-    let expected = "NAME STATE crashed dead drained drained full warning gpus failing healthy fresh sick failing";
+    let expected = "NAME STATE crashed dead drained drained full warning gpus failing healthy up sick failing";
     assert_eq!(words(&query("").stdout), expected);
     assert!(query("--output csv").stdout.contains("sick,fresh\n"));
     let details = words(&run_against(&daemon, "show sick").stdout);
