@@ -15,6 +15,7 @@ mod fact;
 mod fields;
 mod flags;
 mod gpus;
+mod isolation;
 mod labels;
 mod load;
 pub(crate) mod memory_available;
@@ -49,6 +50,7 @@ pub use gpus::{
     DriverFault, GPUS_MAX, Gpu, GpuPublisher, GpuRequest, GpuRequestError, GpuReservation, GpuState, GpuUnusable,
     GpuVendor, Gpus, gpu_inventory,
 };
+pub use isolation::{is_isolated, mark_isolated};
 pub use placements::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs};
 pub use pressure::Pressure;
 pub use problems::{Problem, Severity, disk_check_name};
@@ -91,6 +93,7 @@ pub const FACTS: &[Fact] = &[
     drain::DETAILS,
     custom::PRINTED,
     custom::ERROR,
+    isolation::FACT,
     checks::OTHERS,
     #[cfg(feature = "test-fact")]
     memory_used::FACT,

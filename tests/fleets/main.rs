@@ -17,6 +17,7 @@ mod forged;
 mod fuzz;
 mod handshakes;
 mod invented_hosts;
+mod isolation;
 mod joining;
 mod mixed;
 mod placement;

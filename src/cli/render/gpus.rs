@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{Style, units};
-use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusable, GpuVendor, Gpus, drain_of};
+use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusable, GpuVendor, Gpus, drain_of, is_isolated};
 use crate::model::{HostState, HostView};
 
 /// The headings of [`GpuRow::cells`].
@@ -67,6 +67,8 @@ fn unavailable_reason(host: &HostView) -> Option<&'static str> {
         Some("host not responding")
     } else if host.not_offered && drain_of(host).is_some() {
         Some("host drained")
+    } else if host.not_offered && is_isolated(host) {
+        Some("host isolated")
     } else {
         (host.not_offered || host.collector).then_some("host accepts no work")
     }

@@ -128,7 +128,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
         warnings.push(StatusWarning {
             name: "ISOLATED",
             message: format!("no contact with peers (last heard: {}); the host list is going stale.", last_contact(status)),
-            hint: "Check that the UDP ports are open, that the key and network name match, and that machines.txt lists a running host.",
+            hint: "Check that the UDP ports are open, that the key and network name match, and that machines.txt lists a running host. Peers send this host no work until it hears from them.",
         });
     }
     if status.twin {

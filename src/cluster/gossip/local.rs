@@ -59,6 +59,8 @@ pub(crate) struct LocalHost {
     /// The hash chain for reports, with its incarnation. `None` if record authentication is off.
     chain: Option<(u64, HashChain)>,
     has_duplicate_id: bool,
+    /// See [`LocalHost::set_reports_isolation`].
+    reports_isolation: bool,
     identity: Identity,
     /// Version of the latest report.
     version: Version,
@@ -90,6 +92,7 @@ impl LocalHost {
             keys,
             chain: None,
             has_duplicate_id: false,
+            reports_isolation: false,
             identity,
             version: Version { incarnation: wall_seconds, sequence: 0 },
             metadata_version: Version { incarnation: wall_seconds, sequence: 0 },
@@ -193,6 +196,19 @@ impl LocalHost {
         self.request_sample(SampleReason::Refutation, out);
     }
 
+    /// Whether reports mark this host as unavailable because it hears no peer.
+    pub fn reports_isolation(&self) -> bool {
+        self.reports_isolation
+    }
+
+    /// Starts or stops marking reports as unavailable, and broadcasts the change. A host that hears no peer cannot tell
+    /// whether peers hear it. If they do, its heartbeats prevent any suspicion, yet it cannot answer their requests.
+    pub fn set_reports_isolation(&mut self, reports_isolation: bool, out: &mut Effects) {
+        if std::mem::replace(&mut self.reports_isolation, reports_isolation) != reports_isolation {
+            self.broadcast_state_change(out);
+        }
+    }
+
     fn request_sample(&mut self, reason: SampleReason, out: &mut Effects) {
         if self.pending_sample.is_none() {
             out.push(Effect::TakeSample);
@@ -253,7 +269,8 @@ impl LocalHost {
     fn build_report(&mut self, cx: &Context, out: &mut Effects) {
         self.refutation_deadline = None;
         let Some(last_sample) = &self.last_sample else { return };
-        let (report_facts, not_offered) = (last_sample.quick.clone(), last_sample.not_offered);
+        let (report_facts, not_offered) =
+            (last_sample.quick.clone(), last_sample.not_offered || self.reports_isolation);
         let Some(version) = self.version.next() else { return self.change_id(cx, out) };
         if version.incarnation != self.version.incarnation || self.is_chain_exhausted(version) {
             self.version = Version { sequence: version.sequence - 1, ..version };

@@ -257,6 +257,9 @@ impl Membership {
     pub fn publish(&mut self, now: Timestamp, sample: &HostFacts) {
         let (HostFacts { labels, software, .. }, _) = HostFacts::decode(None, self.node.configured_metadata());
         let mut facts = HostFacts { labels, software, ..sample.clone() };
+        if self.node.reports_isolation() {
+            facts::mark_isolated(&mut facts);
+        }
         let ledger = &self.reservations.ledger;
         let reserved = ledger.reservations().map(|(gpus, since, user)| GpuReservation {
             gpus,

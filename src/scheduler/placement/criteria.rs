@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::filter::Filter;
 use super::policy::Policy;
-use crate::facts::{Presence, Pressure, drain_of};
+use crate::facts::{Presence, Pressure, drain_of, is_isolated};
 use crate::model::{HostName, HostNameError, HostState, HostView, NodeId};
 
 /// The memory stall percentage (PSI `full` over 10 s) at which a host is thrashing, so that another job would slow all
@@ -126,6 +126,7 @@ impl Criteria {
             return Some(match drain_of(host) {
                 Some(drain) => Exclusion::Drained(drain.reason),
                 None if is_console_in_use => Exclusion::ConsoleInUse,
+                None if is_isolated(host) => Exclusion::Isolated,
                 None => Exclusion::Unavailable,
             });
         }
@@ -171,6 +172,8 @@ pub enum Exclusion {
     Drained(String),
     /// The console is in use, and the host accepts no work in that case.
     ConsoleInUse,
+    /// Its reports arrive, but it hears no peer.
+    Isolated,
     /// All its tasks are stalled on memory for this percentage of the time.
     Thrashing(u8),
     /// Its load could not be read.
@@ -212,6 +215,7 @@ impl Exclusion {
             Self::Unavailable => "unavailable",
             Self::Drained(_) => "drained",
             Self::ConsoleInUse => "in use at the console",
+            Self::Isolated => "isolated",
             Self::Thrashing(_) => "short of memory",
             Self::LoadUnknown => "with unknown load",
             Self::CoresUnknown => "with unknown core count",
@@ -244,6 +248,7 @@ impl fmt::Display for Exclusion {
             Self::Collector => "collector: does not accept work",
             Self::Unavailable => "reports that it is unavailable",
             Self::ConsoleInUse => "in use at the console ([host] console is set to exclude)",
+            Self::Isolated => "isolated: it sends gossip but receives none; run peermon doctor on it",
             Self::LoadUnknown => "its load is unknown",
             Self::CoresUnknown => "its core count is unknown",
             Self::LocalHost => "this host (--exclude-self)",

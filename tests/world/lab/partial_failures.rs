@@ -45,6 +45,41 @@ fn host_without_inbound_traffic_reports_isolation() {
 }
 
 #[test]
+fn host_without_inbound_traffic_gets_no_work() {
+    in_lab_with_nft(|| {
+        let mut lab = Lab::seeded(3, 2);
+        for host in lab.hosts_mut() {
+            // With a shorter interval, its peers' rows would expire first and it would fall silent.
+            host.remove_option("-n");
+            host.add_args(&["-n", "5"]);
+        }
+        lab.converge();
+        lab.add_nft_rule(&format!("ip daddr {} drop", lab[2].address));
+        lab.wait_until("the peers exclude the host", SECOND * 30, Instant::now(), |lab| {
+            check_available(lab, &[0, 1], &[0, 1]).unwrap();
+            let is_excluded = |observer: usize| lab[observer].view_of("host-3").is_some_and(|view| view.not_offered);
+            if is_excluded(0) && is_excluded(1) { Ok(()) } else { Err("host-3 is still eligible".to_owned()) }
+        });
+        let printed = |host: usize, args: &[&str]| {
+            let output = lab[host].run(args);
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+        };
+        let explanation = printed(0, &["query", "--explain"]);
+        assert!(explanation.lines().any(|line| line.contains("host-3") && line.contains("isolated")), "{explanation}");
+        let status = printed(2, &["status"]);
+        assert!(status.contains("ISOLATED") && status.contains("no work"), "{status}");
+        let findings = printed(2, &["doctor"]);
+        assert!(findings.contains("a firewall or a missing route blocks traffic"), "{findings}");
+        check_available(&lab, &[2], &[2]).unwrap();
+
+        lab.clear_nft_rules();
+        lab.wait_until("the host is eligible again", SECOND * 15, Instant::now(), |lab| {
+            lab.all_see_available(&[0, 1, 2])
+        });
+    });
+}
+
+#[test]
 fn one_way_links_exclude_no_host() {
     in_lab_with_nft(|| {
         let lab = Lab::converged(6, 2);

@@ -116,10 +116,12 @@ impl Discovery {
         self.recent_welcomes.insert(address, now);
     }
 
-    pub fn detect_isolation(&mut self, cx: &Context, out: &mut Effects) {
+    /// Updates the isolation state. Returns whether isolation has just begun.
+    pub fn detect_isolation(&mut self, cx: &Context, out: &mut Effects) -> bool {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
         let isolated = has_known_addresses && cx.now.since(self.last_heard) >= ISOLATED_AFTER;
-        if isolated && !self.isolated {
+        let has_begun = isolated && !self.isolated;
+        if has_begun {
             out.push(Effect::LogEvent(Event::Isolated));
             // Peers may be rejecting us because another host used up our counters. Keep the session if we never had
             // peers: the first one may be about to respond to it.
@@ -128,6 +130,7 @@ impl Discovery {
             }
         }
         self.isolated = isolated;
+        has_begun
     }
 
     /// Sends the hellos that are due. `absent_hosts` may have returned.

@@ -16,7 +16,11 @@ use crate::cluster::gossip::{Event, Output};
 impl Node {
     pub(super) fn tick_join(&mut self, now: Timestamp) {
         self.with_components(now, |components, cx, out| {
-            components.discovery.detect_isolation(cx, out);
+            let has_become_isolated = components.discovery.detect_isolation(cx, out);
+            // No peer lists a host that has never joined, so the mark would only delay its first join.
+            if has_become_isolated && components.discovery.last_heard().is_some() {
+                components.local_host.set_reports_isolation(true, out);
+            }
             components.initial_sync.send_delayed_requests(cx.now, out);
             components.discovery.tick(cx, &mut components.rng, &components.reconnect, out);
         });
@@ -37,6 +41,9 @@ impl Node {
 
     /// Records contact with a member, and resyncs if that ends isolation.
     pub(super) fn record_member_contact(&mut self, now: Timestamp) {
+        if self.reports_isolation() {
+            self.with_components(now, |components, _, out| components.local_host.set_reports_isolation(false, out));
+        }
         if self.components.discovery.record_member_contact(now) {
             self.out.push(Output::Event(Event::Reconnected));
             self.components.initial_sync.start(now);

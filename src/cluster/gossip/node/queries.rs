@@ -11,6 +11,7 @@ use crate::model::{
 
 use super::Node;
 use crate::cluster::gossip::MembershipSummary;
+use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::state::roster::{Host, Stored};
 
 impl Host {
@@ -34,13 +35,23 @@ impl Host {
 }
 
 impl Node {
+    /// The row of `host`. Isolation makes this host unavailable only to its peers: it can still run its own users' work.
+    fn row_of(&self, cx: &Context, id: NodeId, host: &Host) -> Option<Row> {
+        let is_local = id == cx.local_id;
+        let mut row = host.row(cx.state_of(id, host), is_local)?;
+        if is_local {
+            row.not_offered = self.last_sample().is_some_and(|sample| sample.not_offered);
+        }
+        Some(row)
+    }
+
     /// Rows of all verified hosts in any state, sorted by id. Unchanged rows are shared with `previous_rows`.
     #[must_use]
     pub fn rows(&self, now: Timestamp, previous_rows: &[Arc<Row>]) -> Vec<Arc<Row>> {
         let (cx, mut previous_rows) = (self.context(now), previous_rows.iter().peekable());
         let verified = self.roster.iter().filter(|(_, host)| host.is_verified());
         let rows = verified.filter_map(|(id, host)| {
-            let row = host.row(cx.state_of(id, host), id == cx.local_id)?;
+            let row = self.row_of(&cx, id, host)?;
             while previous_rows.next_if(|old| old.card.id < id).is_some() {}
             Some(previous_rows.next_if(|old| ***old == row).map_or_else(|| Arc::new(row), Arc::clone))
         });
@@ -64,7 +75,7 @@ impl Node {
     #[must_use]
     pub fn row(&self, now: Timestamp, id: NodeId) -> Option<Row> {
         let host = self.roster.get(id).filter(|host| host.is_verified())?;
-        host.row(self.context(now).state_of(id, host), id == self.id())
+        self.row_of(&self.context(now), id, host)
     }
 
     /// The local host's id.
@@ -101,6 +112,12 @@ impl Node {
     #[must_use]
     pub fn table_size(&self) -> usize {
         self.roster.len()
+    }
+
+    /// Whether reports mark this host as unavailable because it hears no peer.
+    #[must_use]
+    pub fn reports_isolation(&self) -> bool {
+        self.components.local_host.reports_isolation()
     }
 
     /// Whether the node is isolated or has heard no member since `since`.

@@ -237,6 +237,11 @@ impl Lab {
         self.bridge.run_with_input("nft", &["-f", "-"], &commands);
     }
 
+    /// Removes all rules added by [`Lab::add_nft_rule`].
+    pub fn clear_nft_rules(&self) {
+        self.bridge.run_with_input("nft", &["-f", "-"], "flush chain bridge lab passing\n");
+    }
+
     /// The total packet count of all rules with a counter.
     pub fn counted_packets(&self) -> u64 {
         let listing = self.bridge.within(|| Command::new("nft").args(["list", "ruleset"]).output()).unwrap();

@@ -1,0 +1,24 @@
+//! Marks the reports of a host that hears no peer. A peer that receives one knows that the host can send but not
+//! receive.
+//!
+//! The report's header makes the host unavailable, also to older versions. This fact, which is empty, gives the reason.
+
+use super::body::HostFacts;
+use super::fact::{Fact, Kind};
+use crate::model::HostView;
+
+const NUMBER: u32 = 44;
+
+/// Gossip broadcasts a change itself, without the rate limit on urgent facts.
+pub(super) const FACT: Fact = Fact::optional(NUMBER, Kind::Report, &[], <[u8]>::is_empty, |_, _| false);
+
+/// Adds the mark to this host's facts.
+pub fn mark_isolated(facts: &mut HostFacts) {
+    facts.report_facts.put(NUMBER, &[]);
+}
+
+/// Whether `host` reports that it hears no peer.
+#[must_use]
+pub fn is_isolated(host: &HostView) -> bool {
+    host.further.get(NUMBER).is_some()
+}
