@@ -141,6 +141,8 @@ fn sorts_and_filters_500_hosts_on_small_terminal() {
             && screen_contains(lines, "1 of 500 hosts")
     });
     pane.press(&["Escape"]);
+    // Read together with the next key, Escape would mean Alt.
+    pane.wait_for_screen("the filter is cleared", |lines| screen_contains(lines, "node009"));
     pane.press(&["/", "e", "4", "2"]);
     pane.wait_for_screen("a filter on part of a name", |lines| {
         screen_contains(lines, "node420") && screen_contains(lines, "node429") && !screen_contains(lines, "node430")
