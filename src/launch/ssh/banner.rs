@@ -15,7 +15,7 @@ use crate::os::net::probe::{self, ProbeOutcome, ProbeResult, ProbeTarget};
 /// Extra time for a busy sshd to send its banner.
 const BANNER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A sole candidate is retried for this long, which covers a lost packet or a restart of sshd.
+/// A sole candidate is retried for this long, which covers a restart of sshd.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -23,6 +23,9 @@ const HEAD_START: Duration = Duration::from_millis(100);
 /// longest exclusive wait for a banner.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(750);
 
+/// If no other host is left to try, a silent one gets this long, which covers at least two retransmissions.
+const LAST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(4_500);
+
 /// If two hosts accept connections but send no banner, no third is tried: all are probably slow, and each abandoned
 /// connection incurs a penalty.
 const OPEN_CONNECTIONS_MAX: usize = 2;
@@ -92,9 +95,9 @@ pub struct ProbeOutcome {
 }
 
 /// Probes `count` hosts, best first, calling `target` once for each when its turn comes. A host is tried once the
-/// previous one has refused, closed the connection, not responded for 100 ms or sent no banner for 750 ms. If some
-/// hosts only close the connection and no other can be chosen, they are retried for twenty seconds, and `on_retry` is
-/// called once.
+/// previous one has refused, closed the connection, not responded for 100 ms or sent no banner for 750 ms. The last
+/// hosts get 4.5 s to respond. If some hosts only close the connection and no other can be chosen, they are retried for
+/// twenty seconds, and `on_retry` is called once.
 pub fn find_first_responsive(
     count: usize,
     mut target: impl FnMut(usize) -> ProbeTarget,
@@ -180,8 +183,12 @@ impl Race {
                 }
                 return None;
             } else {
-                self.wait(queue.is_empty());
-                if let Some(attempt) = self.pick_winner(queue.is_empty()) {
+                let has_alternative = !queue.is_empty()
+                    || queue.fallback.is_some()
+                    || self.attempts.iter().any(|attempt| attempt.is_connected);
+                let connect_timeout = if has_alternative { ATTEMPT_TIMEOUT } else { LAST_ATTEMPT_TIMEOUT };
+                self.wait(queue.is_empty(), connect_timeout);
+                if let Some(attempt) = self.pick_winner(queue.is_empty(), connect_timeout) {
                     self.attempts.clear();
                     self.results[attempt.index] = ProbeResult::Chosen;
                     return Some(attempt.stream);
@@ -192,10 +199,7 @@ impl Race {
 
     /// When the next attempt is due, or `None` for now because none is pending.
     fn next_attempt_at(&self) -> Option<Instant> {
-        let due = |attempt: &ProbeConnection| {
-            attempt.started + if attempt.is_connected { ATTEMPT_TIMEOUT } else { HEAD_START }
-        };
-        self.attempts.iter().map(due).max()
+        self.attempts.iter().map(|attempt| attempt.deadline(HEAD_START)).max()
     }
 
     /// Moves on to the next address or the next host.
@@ -224,7 +228,7 @@ impl Race {
     }
 
     /// Chooses a host that sent a banner or, if `is_last`, one that still holds its connection.
-    fn pick_winner(&mut self, is_last: bool) -> Option<ProbeConnection> {
+    fn pick_winner(&mut self, is_last: bool, connect_timeout: Duration) -> Option<ProbeConnection> {
         let mut position = 0;
         while position < self.attempts.len() {
             let attempt = &mut self.attempts[position];
@@ -232,7 +236,7 @@ impl Race {
                 Progress::Pending => position += 1,
                 Progress::BannerReceived => return Some(self.attempts.remove(position)),
                 Progress::Connected => {
-                    attempt.is_connected = true;
+                    (attempt.is_connected, attempt.started) = (true, Instant::now());
                     self.results[attempt.index] = ProbeResult::NoBanner;
                     // Keep only one connection. Those not yet established have not been seen by sshd.
                     self.attempts.retain(|attempt| attempt.is_connected);
@@ -245,7 +249,7 @@ impl Race {
             }
         }
         let now = Instant::now();
-        let has_timed_out = |attempt: &ProbeConnection| attempt.started + ATTEMPT_TIMEOUT <= now;
+        let has_timed_out = |attempt: &ProbeConnection| attempt.deadline(connect_timeout) <= now;
         self.attempts.retain(|attempt| attempt.is_connected || !has_timed_out(attempt));
         // A slow host is better than none, and ssh will keep waiting.
         (is_last && !self.attempts.is_empty() && self.attempts.iter().all(has_timed_out))
@@ -253,10 +257,10 @@ impl Race {
     }
 
     /// Waits for an event on a connection, a timeout or the next attempt.
-    fn wait(&self, is_last: bool) {
+    fn wait(&self, is_last: bool, connect_timeout: Duration) {
         let now = Instant::now();
         let deadlines =
-            self.attempts.iter().map(|attempt| attempt.started + ATTEMPT_TIMEOUT).filter(|deadline| *deadline > now);
+            self.attempts.iter().map(|attempt| attempt.deadline(connect_timeout)).filter(|deadline| *deadline > now);
         let wake_at = deadlines.chain(self.next_attempt_at().filter(|_| !is_last)).min();
         let mut timeout = wake_at.map_or(Duration::ZERO, |wake_at| wake_at.saturating_duration_since(now));
         if self.attempts.iter().any(|attempt| attempt.has_partial_banner) {
@@ -275,6 +279,7 @@ impl Race {
 struct ProbeConnection {
     index: usize,
     stream: TcpStream,
+    /// When the wait for the connection, or then for the banner, began.
     started: Instant,
     is_connected: bool,
     /// Whether part of a banner has arrived.
@@ -300,6 +305,11 @@ impl ProbeConnection {
         }
         let (started, preamble) = (Instant::now(), Vec::new());
         Ok(Self { index, stream: socket.into(), started, is_connected: false, has_partial_banner: false, preamble })
+    }
+
+    /// The end of the wait for the connection or, once it is established, for the banner.
+    fn deadline(&self, connect_timeout: Duration) -> Instant {
+        self.started + if self.is_connected { ATTEMPT_TIMEOUT } else { connect_timeout }
     }
 
     fn poll_fd(&self) -> PollFd<'_> {
@@ -505,5 +515,18 @@ mod tests {
         let (_listener, _backlog, silent) = silent_server();
         assert_eq!(race(&to_targets(&[closed_port(), silent])).results, [ProbeResult::Refused, ProbeResult::TimedOut]);
         assert_eq!(race(&[]).results, []);
+    }
+
+    #[test]
+    fn last_host_survives_a_lost_syn() {
+        let (listener, backlog, address) = silent_server();
+        let server = thread::spawn(move || {
+            // The full backlog drops the first SYN.
+            thread::sleep(ATTEMPT_TIMEOUT);
+            let _queued: Vec<_> = backlog.iter().map(|_| listener.accept().unwrap()).collect();
+            listener.accept().unwrap().0.send(b"SSH-2.0-x\r\n").unwrap();
+        });
+        assert_eq!(race(&to_targets(&[address, closed_port()])).results, [ProbeResult::Chosen, ProbeResult::Refused]);
+        server.join().unwrap();
     }
 }
