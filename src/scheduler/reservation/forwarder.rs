@@ -36,6 +36,8 @@ struct ForwardedClaim {
     pid: Option<u32>,
     sent_at: Timestamp,
     state: State,
+    /// Whether the host has ever granted this request.
+    was_granted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +75,9 @@ impl Forwarder {
             }
             Some(_) | None => {}
         }
-        self.claims.insert((host, claim.request), ForwardedClaim { claim, pid, sent_at: now, state: State::Sent });
+        let was_granted = self.claims.get(&(host, claim.request)).is_some_and(|tracked| tracked.was_granted);
+        let tracked = ForwardedClaim { claim, pid, sent_at: now, state: State::Sent, was_granted };
+        self.claims.insert((host, claim.request), tracked);
         self.outbox.push((host, claim));
         None
     }
@@ -81,6 +85,7 @@ impl Forwarder {
     /// Records an answer from `host`. `Given(0)` acknowledges a cancellation and is never passed to a client.
     pub fn receive(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         let Some(tracked) = self.claims.get_mut(&(host, request)) else { return };
+        tracked.was_granted |= matches!(answer, ClaimAnswer::Given(1..));
         match (tracked.claim.count == 0, answer == ClaimAnswer::Given(0)) {
             (true, true) => drop(self.claims.remove(&(host, request))),
             (false, false) if tracked.state == State::Sent => tracked.state = State::Answered(answer),
@@ -94,11 +99,13 @@ impl Forwarder {
         self.claims.contains_key(&(host, request))
     }
 
-    /// Forgets old claims and repeats unacknowledged cancellations.
+    /// Forgets old claims and repeats unacknowledged cancellations. That of a grant is repeated for as long as the grant can
+    /// last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
         self.claims.retain(|(_, request), tracked| {
             let awaits_holder = tracked.state == State::Granted && expects_holder(*request);
-            now.since(tracked.sent_at) <= if awaits_holder { ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
+            let returns_grant = tracked.was_granted && tracked.claim.count == 0;
+            now.since(tracked.sent_at) <= if awaits_holder || returns_grant { ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
         });
         let cancelled = self.claims.iter().filter(|(_, tracked)| tracked.claim.count == 0);
         self.outbox.extend(cancelled.map(|((host, _), tracked)| (*host, tracked.claim)));
@@ -115,8 +122,8 @@ impl Forwarder {
             if RequestId::decode(tracked.claim.request).is_some()
                 && !*checked.entry(pid).or_insert_with(|| is_alive(pid))
             {
-                *tracked =
-                    ForwardedClaim { claim: tracked.claim.cancellation(), pid: None, sent_at: now, state: State::Sent };
+                let claim = tracked.claim.cancellation();
+                *tracked = ForwardedClaim { claim, pid: None, sent_at: now, state: State::Sent, ..*tracked };
                 self.outbox.push((*host, tracked.claim));
             }
         }
@@ -188,5 +195,29 @@ mod tests {
         assert_eq!(forwarder.take_outbox(), [(HOST, claim)]);
         forwarder.reap(NOW.after(UNHELD_LIFETIME), |_| false);
         assert_eq!(forwarder.take_outbox(), [(HOST, claim.cancellation())]);
+    }
+
+    #[test]
+    fn grant_is_returned_after_a_partition() {
+        let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
+        let repeats = |answer, cancel: &dyn Fn(&mut Forwarder, Timestamp)| {
+            let mut forwarder = Forwarder::default();
+            forwarder.claim(NOW, HOST, claim, Some(9));
+            forwarder.receive(HOST, claim.request, answer);
+            forwarder.claim(NOW, HOST, claim, Some(9));
+            let cancelled_at = NOW.after(UNHELD_LIFETIME);
+            cancel(&mut forwarder, cancelled_at);
+            [Duration::from_secs(40), 2 * ARRIVAL_TIMEOUT].map(|partition| {
+                forwarder.take_outbox();
+                forwarder.tick(cancelled_at.after(partition));
+                forwarder.take_outbox() == [(HOST, claim.cancellation())]
+            })
+        };
+        let by_client = |forwarder: &mut Forwarder, now: Timestamp| {
+            forwarder.claim(now, HOST, claim.cancellation(), Some(9));
+        };
+        assert_eq!(repeats(ClaimAnswer::Given(1), &by_client), [true, false]);
+        assert_eq!(repeats(ClaimAnswer::Given(1), &|forwarder, now| forwarder.reap(now, |_| false)), [true, false]);
+        assert_eq!(repeats(ClaimAnswer::NotNow(0), &by_client), [false, false]);
     }
 }
