@@ -54,7 +54,7 @@ pub(super) fn create_link(core: WakingSender<CoreCommand>) -> io::Result<(Reserv
     let ((sender, events), waker) = (channel::unbounded(), Arc::new(Waker::new()?));
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
-        names: BTreeMap::new(),
+        names: UserNames::default(),
         reported: Default::default(),
         next_idle_tick: clock::now(),
         next_report: clock::now(),
@@ -98,7 +98,7 @@ impl ReservationLink {
 #[derive(Debug)]
 pub(super) struct ReservationService {
     events: WakingSender<Topic>,
-    names: BTreeMap<u32, Arc<OnceLock<String>>>,
+    names: UserNames,
     /// The reserved GPUs in the last report, those of them that had a user name, and the number of waiters.
     reported: ((u32, u32), usize),
     next_idle_tick: Timestamp,
@@ -118,7 +118,7 @@ impl ReservationService {
                 Reply::Held(HoldAnswer::WrongDaemon)
             }
             Operation::Hold(hold) => {
-                let name = shares_names.then(|| self.user_name(uid)).flatten();
+                let name = shares_names.then(|| self.names.get(uid)).flatten();
                 Reply::Held(endpoint.ledger.hold(now, hold, Owner { uid, pid, name }))
             }
             Operation::Release(request) => {
@@ -178,13 +178,20 @@ impl ReservationService {
             .chain(self.is_report_due.then_some(self.next_report))
             .min()
     }
+}
 
+/// A cache of user names.
+#[derive(Debug, Default)]
+struct UserNames(BTreeMap<u32, Arc<OnceLock<String>>>);
+
+impl UserNames {
     /// Looks the name up on another thread, because a name service can hang. The holder's next renewal finds the result.
-    fn user_name(&mut self, uid: u32) -> Option<String> {
-        if self.names.len() >= NAMES_MAX {
-            self.names.pop_first();
+    fn get(&mut self, uid: u32) -> Option<String> {
+        if self.0.len() >= NAMES_MAX && !self.0.contains_key(&uid) {
+            // Start afresh: with one eviction at a time, two active users could keep displacing each other.
+            self.0.clear();
         }
-        let name = self.names.entry(uid).or_insert_with(|| {
+        let name = self.0.entry(uid).or_insert_with(|| {
             let name = Arc::new(OnceLock::new());
             let result = Arc::clone(&name);
             let _ =
@@ -192,5 +199,21 @@ impl ReservationService {
             name
         });
         name.get().cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_name_cache_serves_active_users() {
+        let entry = |uid| (uid, Arc::new(OnceLock::from("ada".to_owned())));
+        let mut names = UserNames((10..).take(NAMES_MAX).map(entry).collect());
+        assert_eq!(names.get(10).as_deref(), Some("ada"));
+        for uid in [0, 1] {
+            names.get(uid);
+        }
+        assert!(names.0.contains_key(&0) && names.0.contains_key(&1) && names.0.len() <= NAMES_MAX);
     }
 }
