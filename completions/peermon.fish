@@ -393,13 +393,14 @@ complete -c peermon -n "__fish_peermon_using_subcommand workers" -l strict -d 'F
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -l version -d 'Print the version'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "install" -d 'Add an alias to ~/.ssh/config'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "remove" -d 'Remove aliases'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "print" -d 'Print an alias for a laptop that connects through this host'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "keys" -d 'Print the known-hosts lines for a laptop\'s alias'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "forget" -d 'Make a sticky alias choose its host again'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "install" -d 'Add an alias to ~/.ssh/config'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "remove" -d 'Remove aliases'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "prepare" -d 'Record unknown host keys and test a login to every host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "print" -d 'Print an alias for a laptop that connects through this host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "keys" -d 'Print the known-hosts lines for a laptop\'s alias'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "forget" -d 'Make a sticky alias choose its host again'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l name -d 'Name the alias, as in `ssh lab`' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
@@ -434,6 +435,18 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l name -d 'Remove only this alias [default: all]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l where -d 'Require EXPR, such as \'gpus > 0\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s l -d 'Log in as this user' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s o -d 'Set an ssh_config(5) option, such as Port=2222' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s J -d 'Jump through other hosts' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s F -d 'Use FILE as the ssh configuration' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s y -l yes -d 'Record unknown host keys without asking'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l via -d 'Reach this host from the laptop as GATEWAY, such as gate or ada@gate:2222' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l name -d 'Name the alias, as in `ssh lab`' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l ssh-port -d 'Reach the hosts\' sshd on PORT [default: from the gateway\'s ssh configuration]' -r -f

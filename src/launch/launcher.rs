@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::reserve::{Grant, Reserver, Round};
 use super::ssh::candidates::{ProbeResults, is_probing_enabled, keep_trusted_names, report_retry, select_candidates};
 use super::ssh::command::{Login, SshCommand};
+use super::ssh::forwarding::report_disabled_forwardings;
 use super::ssh::handover::Handover;
 use super::ssh::last_host;
 use super::ssh::route::Route;
@@ -189,6 +190,7 @@ impl<'a> Launcher<'a> {
         }
         let mut last_failure = None;
         for host in hosts {
+            last_host::check_not_drained(host)?;
             let Some(grant) = reserver.request_grant(round.client, host, self.console) else { continue };
             match self.connect_first_reachable(&[host]) {
                 Ok(connection) => {
@@ -296,11 +298,7 @@ impl<'a> Launcher<'a> {
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
     fn build_connection(&self, host: &HostView, mut route: Route) -> Connection {
         if self.query.settings.files.ssh.names.is_none() && !route.forwardings.is_empty() {
-            self.console.info(format_args!(
-                "disabled {} because the name {} does not resolve to that host; list trusted names in [ssh] names",
-                route.forwardings.join(" and "),
-                host.name,
-            ));
+            report_disabled_forwardings(&route.forwardings, &self.login, host, self.console);
             route
                 .options
                 .extend(route.forwardings.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));

@@ -315,6 +315,9 @@ fn forwarding_is_disabled_for_unverified_host_name() {
     // An explicit option wins, because ssh uses the first value that it sees.
     let outcome = run_with_untrusted_host("", ssh_config, &["--no-probe", "-A"]);
     assert!(outcome.stdout.starts_with("-A\n") && outcome.stdout.ends_with(forwarding_disabled), "{outcome:?}");
+    assert!(outcome.stderr.contains("disabled ForwardX11 because"), "{outcome:?}");
+    let outcome = run_with_untrusted_host("", ssh_config, &["--no-probe", "-Y", "-o", "forwardagent=yes"]);
+    assert_eq!(outcome.stderr, "");
     // Forwarding also stays enabled for names listed in peermon's or ssh's settings.
     let outcome = run_with_untrusted_host("[ssh]\nnames = [\"vm-*\"]\n", ssh_config, &["--no-probe"]);
     assert!(!outcome.stdout.contains("Forward") && outcome.stderr.is_empty(), "{outcome:?}");

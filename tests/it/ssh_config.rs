@@ -162,6 +162,18 @@ fn removing_one_alias_keeps_others() {
 }
 
 #[test]
+fn removing_unknown_alias_is_reported() {
+    let home = Home::new();
+    let outcome = home.sandbox.run("ssh-config remove --name lba");
+    assert!(outcome.code == Some(0) && outcome.stderr.contains("no alias named 'lba'"), "{outcome:?}");
+    home.run_ssh_config("install");
+    let before = home.files();
+    let outcome = home.sandbox.run("ssh-config remove --name lba");
+    assert!(outcome.code == Some(1) && outcome.stderr.contains("installed aliases: lab"), "{outcome:?}");
+    assert_eq!(home.files(), before);
+}
+
+#[test]
 fn remove_keeps_later_user_edits() {
     let home = Home::with_config(b"Host *\n");
     home.run_ssh_config("install");

@@ -2,6 +2,7 @@
 
 pub mod args;
 
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 
@@ -89,7 +90,8 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
 fn print(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
     let Connection { host, ssh, .. } = launcher.preview()?;
     let devices = args.choose.gpu.as_ref().and_then(|request| Devices::first_free(&host, request));
-    let command = with_command(ssh, args, devices.map(|devices| devices.remote_command(&args.command)));
+    let wrap = devices.map(|devices| move |command: &[OsString]| devices.remote_command(command));
+    let command = with_command(ssh, args, wrap, console);
     console.print(&format!("{command}\n"))?;
     Ok(Exit::Success)
 }
@@ -101,17 +103,17 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     let purpose = if has_session(args) { Purpose::Session } else { Purpose::Listing };
     let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
     let Connection { host, grant, ssh } = launcher.connect(&mut reserver)?.remove(0);
-    let wrapper = grant.and_then(|grant| {
+    let wrap = grant.and_then(|grant| {
         let ticket = Ticket::new(host.id, grant, args.gpu_uuid, &launcher.query.daemon)?;
         let devices = Devices::new(&host, grant.devices, args.gpu_uuid)?;
         console.info(format_args!("{}: {devices}", host.name));
-        Some(bootstrap::session_command(&ticket, &devices, &args.command))
+        Some(move |command: &[OsString]| bootstrap::session_command(&ticket, &devices, command))
     });
     last_host::remember(&launcher.query.settings.environment, &host);
     if args.verbose || console.is_stderr_terminal() {
         console.info(format_args!("connecting to {}", host.name));
     }
-    let error = with_command(ssh, args, wrapper).into_process().exec();
+    let error = with_command(ssh, args, wrap, console).into_process().exec();
     launcher.abandon(&mut reserver);
     Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))
 }
@@ -121,12 +123,27 @@ fn has_session(args: &SshArgs) -> bool {
     !(args.ssh.no_command || args.ssh.background && args.command.is_empty())
 }
 
-/// Appends the user's command, or the `wrapper` that runs it with GPUs.
-fn with_command(ssh: SshCommand, args: &SshArgs, wrapper: Option<String>) -> SshCommand {
-    let Some(wrapper) = wrapper.filter(|_| has_session(args)) else { return ssh.with_remote_command(&args.command) };
+/// Appends the user's command. With GPUs, `wrap` turns it, or else a configured `RemoteCommand`, into one that uses them.
+fn with_command(
+    mut ssh: SshCommand,
+    args: &SshArgs,
+    wrap: Option<impl FnOnce(&[OsString]) -> String>,
+    console: &Console,
+) -> SshCommand {
+    let Some(wrap) = wrap.filter(|_| has_session(args)) else { return ssh.with_remote_command(&args.command) };
+    let mut command = args.command.clone();
+    if let Some(configured) = ssh.effective_config().remote_command {
+        // ssh refuses to take a command from both places.
+        ssh = ssh.with_options(&[("RemoteCommand", "none".to_owned())]);
+        if command.is_empty() {
+            command.push(configured.into());
+        } else {
+            console.info("running your command instead of the RemoteCommand in the ssh configuration");
+        }
+    }
     // ssh allocates a terminal by default only if it is given no command.
-    let needs_terminal = args.command.is_empty() && args.ssh.terminal == 0 && !args.ssh.no_terminal;
-    if needs_terminal { ssh.with_flag("-t") } else { ssh }.with_remote_command(&[wrapper.into()])
+    let needs_terminal = command.is_empty() && args.ssh.terminal == 0 && !args.ssh.no_terminal;
+    if needs_terminal { ssh.with_flag("-t") } else { ssh }.with_remote_command(&[wrap(&command).into()])
 }
 
 fn exec_failure(program: &str, error: &io::Error) -> Failure {

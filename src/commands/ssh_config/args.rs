@@ -1,5 +1,6 @@
 //! Arguments of `peermon ssh-config`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -10,7 +11,9 @@ use crate::launch::ssh::alias::options::AliasOptions;
 use crate::launch::ssh::gateway::GatewayOptions;
 use crate::launch::ssh::gateway::stanza::Gateway;
 use crate::model::HostName;
+use crate::model::parse::hostlist::HostList;
 use crate::os::process::identity::ProcessIdentity;
+use crate::scheduler::placement::{Filter, HostPattern};
 
 const SSH_CONFIG_EXAMPLES: &[(&str, &str)] = &[
     ("peermon ssh-config install && scp big.tar lab:", "Copy a file to the best host."),
@@ -18,6 +21,11 @@ const SSH_CONFIG_EXAMPLES: &[(&str, &str)] = &[
     ("peermon ssh-config install --sticky", "Keep the same host across connections."),
     ("ssh -G lab | grep -i host", "Show the current choice without connecting."),
     ("peermon ssh-config remove", "Remove all aliases."),
+];
+
+const SSH_CONFIG_PREPARE_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon ssh-config prepare", "Record unknown host keys and test a login to every host."),
+    ("peermon ssh-config prepare --yes --where 'gpus > 0'", "Do so for the GPU hosts, without asking."),
 ];
 
 const SSH_CONFIG_PRINT_EXAMPLES: &[(&str, &str)] = &[
@@ -45,6 +53,9 @@ pub enum SshConfigAction {
     Install(Box<AliasOptions>),
     /// Remove aliases
     Remove(RemoveArgs),
+    /// Record unknown host keys and test a login to every host
+    #[command(after_long_help = help::examples(SSH_CONFIG_PREPARE_EXAMPLES))]
+    Prepare(Box<PrepareArgs>),
     /// Print an alias for a laptop that connects through this host
     #[command(after_long_help = help::examples(SSH_CONFIG_PRINT_EXAMPLES))]
     Print(Box<PrintArgs>),
@@ -65,6 +76,38 @@ pub enum SshConfigAction {
     /// Keep the sticky host while an ssh is connected
     #[command(hide = true)]
     Watch(WatchArgs),
+}
+
+/// `peermon ssh-config prepare`
+#[derive(Clone, Debug, Args)]
+pub struct PrepareArgs {
+    /// Record unknown host keys without asking
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Exclude hosts, such as login,node[1-3]
+    #[arg(long, value_name = "HOSTS", allow_hyphen_values = true)]
+    pub exclude: Vec<HostList<HostPattern>>,
+    /// Require EXPR, such as 'gpus > 0'
+    #[arg(long = "where", value_name = "EXPR", allow_hyphen_values = true)]
+    pub filters: Vec<Filter>,
+    /// Use only hosts in this pool from peermon.toml
+    #[arg(long, value_name = "NAME")]
+    pub pool: Option<String>,
+    /// Log in as this user
+    #[arg(short = 'l', value_name = "USER")]
+    pub login: Option<OsString>,
+    /// Set an ssh_config(5) option, such as Port=2222
+    #[arg(short = 'o', value_name = "OPTION")]
+    pub options: Vec<OsString>,
+    /// Jump through other hosts
+    #[arg(short = 'J', value_name = "HOSTS")]
+    pub jump: Option<OsString>,
+    /// Use FILE as the ssh configuration
+    #[arg(short = 'F', value_name = "FILE")]
+    pub config: Option<OsString>,
+    /// Daemon selection.
+    #[command(flatten)]
+    pub client: ClientArgs,
 }
 
 /// `peermon ssh-config print`

@@ -1,6 +1,7 @@
-//! `peermon ssh-config`: manages ssh aliases that connect to the best host.
+//! `peermon ssh-config`: manages ssh aliases that connect to the best host, and prepares unattended logins.
 
 pub mod args;
+mod prepare;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -12,7 +13,8 @@ use args::SshConfigAction;
 pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure> {
     match action {
         SshConfigAction::Install(args) => alias::install(args, console),
-        SshConfigAction::Remove(args) => alias::remove(args.name.as_ref()),
+        SshConfigAction::Remove(args) => alias::remove(args.name.as_ref(), console),
+        SshConfigAction::Prepare(args) => prepare::run(args, console),
         SshConfigAction::Print(args) => stanza::print(&args.laptop.name, &args.via, &args.laptop.options, console),
         SshConfigAction::Keys(args) => keys::print(&args.name, &args.options, console),
         SshConfigAction::Forget(args) => sticky::forget(&args.choose, &args.client, console),

@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::process::Command;
 
+use super::effective::EffectiveConfig;
 use super::options::SshOptions;
 use super::route::Route;
 use crate::cli::render::names::Naming;
@@ -106,6 +107,11 @@ impl SshCommand {
         let args = options.iter().flat_map(|(keyword, value)| ["-o".into(), format!("{keyword}={value}").into()]);
         self.0.splice(1..1, args);
         self
+    }
+
+    /// The configuration that ssh would use. Call it before [`SshCommand::with_remote_command`].
+    pub fn effective_config(&self) -> EffectiveConfig {
+        EffectiveConfig::from_command(Command::new(&self.0[0]).arg("-G").args(&self.0[1..]))
     }
 
     pub fn into_process(self) -> Command {

@@ -19,6 +19,10 @@ pub(crate) struct EffectiveConfig {
     pub hostname: Option<String>,
     /// `HostKeyAlias`
     pub key_alias: Option<String>,
+    /// `User`
+    pub user: Option<String>,
+    /// `RemoteCommand`
+    pub remote_command: Option<String>,
     /// `Port`
     pub port: u16,
     /// `AddressFamily`
@@ -35,6 +39,8 @@ pub(crate) struct EffectiveConfig {
     pub is_foreground_master: bool,
     /// `UserKnownHostsFile` and `GlobalKnownHostsFile`
     pub known_hosts: Vec<PathBuf>,
+    /// The first `UserKnownHostsFile`, to which ssh adds keys.
+    pub user_known_hosts: Option<PathBuf>,
     /// `RevokedHostKeys`
     pub revoked_keys: Option<String>,
 }
@@ -114,6 +120,8 @@ impl EffectiveConfig {
         Self {
             hostname: value("hostname").map(str::to_owned),
             key_alias: value("hostkeyalias").map(str::to_owned),
+            user: value("user").map(str::to_owned),
+            remote_command: value("remotecommand").map(str::to_owned),
             port: port.unwrap_or(SSH_PORT),
             family,
             keep_alive: value("tcpkeepalive") != Some("no"),
@@ -131,6 +139,7 @@ impl EffectiveConfig {
                 .filter_map(value)
                 .flat_map(split_paths)
                 .collect(),
+            user_known_hosts: value("userknownhostsfile").and_then(|list| split_paths(list).into_iter().next()),
             revoked_keys: value("revokedhostkeys").map(str::to_owned),
         }
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::config::Environment;
+use crate::facts::drain_of;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
 
@@ -38,4 +39,11 @@ pub(crate) fn find_if_up<'a>(name: &str, description: &str, table: &'a HostTable
         let message = format!("{}, {description}, is {state}", name.escape_debug());
         Failure::new(Exit::NoEligibleHost, message, "run smarterSSH without options to use the best host")
     })
+}
+
+/// A user may return to a drained host, but gets no new reservation there.
+pub(crate) fn check_not_drained(host: &HostView) -> Result<(), Failure> {
+    let Some(drain) = drain_of(host).filter(|_| host.not_offered) else { return Ok(()) };
+    let message = format!("cannot reserve GPUs on {}, which is drained: {}", host.name, drain.reason);
+    Err(Failure::new(Exit::NoEligibleHost, message, "omit --gpu to log in there, or let smarterSSH choose the host"))
 }

@@ -40,7 +40,7 @@ pub fn capture_output(program: &str, args: &[&str], timeout: Duration) -> Option
 }
 
 /// The exit status, if it exits in time.
-fn wait_until(child: &mut Child, deadline: Instant) -> Option<ExitStatus> {
+pub(crate) fn wait_until(child: &mut Child, deadline: Instant) -> Option<ExitStatus> {
     loop {
         if let Some(status) = child.try_wait().ok()? {
             return Some(status);

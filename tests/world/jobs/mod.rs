@@ -4,4 +4,5 @@ pub mod lab;
 mod ranks;
 mod reservations;
 mod run;
+mod ssh_setup;
 mod workers;

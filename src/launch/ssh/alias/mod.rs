@@ -100,7 +100,7 @@ fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String,
 }
 
 /// Removes the named alias, or all of them.
-pub(crate) fn remove(name: Option<&HostName>) -> Result<Exit, Failure> {
+pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit, Failure> {
     let directory = SshDirectory::for_current_user()?;
     let remove_if_exists = |path: &Path| match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(write_failure(path, &error)),
@@ -109,6 +109,15 @@ pub(crate) fn remove(name: Option<&HostName>) -> Result<Exit, Failure> {
     let drop_ins = directory.drop_ins();
     let remaining =
         drop_ins.iter().filter(|path| name.is_some_and(|name| **path != directory.drop_in_path(name))).count();
+    if let Some(name) = name.filter(|_| remaining == drop_ins.len()) {
+        let message = format!("no alias named '{name}' is installed");
+        if !drop_ins.is_empty() {
+            let mut names: Vec<_> = drop_ins.iter().filter_map(|path| path.file_stem()?.to_str()).collect();
+            names.sort_unstable();
+            return Err(Failure::new(Exit::Failed, message, format_args!("installed aliases: {}", names.join(", "))));
+        }
+        console.info(message);
+    }
     if remaining == 0 {
         // Remove the Include before the files that it names.
         remove_include(&directory)?;

@@ -1,0 +1,195 @@
+//! `peermon ssh-config prepare`: records unknown host keys and tests an unattended login to every host.
+//!
+//! Gossip supplies only names and addresses. Keys come from the hosts' sshd.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
+
+use super::args::PrepareArgs;
+use crate::admin::deploy::parallel;
+use crate::cli::args::ChooseArgs;
+use crate::cli::console::Console;
+use crate::cli::demo;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
+use crate::cli::render::fold::fold;
+use crate::client::HostTable;
+use crate::launch::ssh::command::{Login, SshCommand};
+use crate::launch::ssh::login_error::LoginError;
+use crate::launch::ssh::options::SshOptions;
+use crate::launch::ssh::route::Route;
+use crate::launch::ssh::unattended::{Agent, HostKey, try_login};
+use crate::model::HostView;
+use crate::scheduler::placement::Policy;
+
+/// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
+const PARALLEL_LOGINS: usize = 8;
+
+/// The result for one host.
+enum Outcome {
+    Works,
+    NeedsForwardedAgent,
+    UnknownKey(HostKey),
+    Fails { cause: String, fix: String },
+}
+
+pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure> {
+    let PrepareArgs { yes, exclude, filters, pool, login, options, jump, config, client } = args.clone();
+    let choose = ChooseArgs { exclude, filters, pool, ..ChooseArgs::default() };
+    let query = HostQuery::from_args(&choose, &client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let table = query.fetch_and_warn(console)?.table;
+    if demo::is_demo(&query.daemon) {
+        return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
+    }
+    let login = Login::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });
+    let agent = Agent::detect();
+    let check_all = |hosts: Vec<_>| {
+        let outcomes = parallel::map(&hosts, PARALLEL_LOGINS, (console, "logging in"), |host: &&HostView| {
+            check(&login, host, agent).unwrap_or_else(|error| Outcome::Fails {
+                cause: format!("cannot try the login ({error})"),
+                fix: format!("check that 'ssh {} true' works", host.name),
+            })
+        });
+        hosts.into_iter().zip(outcomes).collect::<Vec<(&HostView, Outcome)>>()
+    };
+    let mut results = check_all(select_hosts(&query, &table, console)?);
+    if record_keys(&results, yes, console)? {
+        let recorded = results.extract_if(.., |(_, outcome)| matches!(outcome, Outcome::UnknownKey(_)));
+        let repeated = check_all(recorded.map(|(host, _)| host).collect());
+        results.extend(repeated);
+    }
+    report(&results, console)
+}
+
+/// The running hosts that a job could get now or later, by name.
+fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) -> Result<Vec<&'t HostView>, Failure> {
+    let names = query.settings.files.ssh.names.as_ref();
+    let is_trusted =
+        |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
+    let matching =
+        table.hosts.iter().filter(|host| !host.collector && is_trusted(host) && query.could_match(host, table));
+    let (mut up, down): (Vec<_>, Vec<_>) = matching.partition(|host| host.state.is_available());
+    if !down.is_empty() {
+        console.warn(format_args!("skipped hosts that are down: {}", fold(down.iter().map(|host| host.name.as_str()))));
+    }
+    if up.is_empty() {
+        return Err(Failure::new(
+            Exit::NoEligibleHost,
+            "no host matches",
+            "run 'peermon query --all' to list the hosts",
+        ));
+    }
+    up.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(up)
+}
+
+fn check(login: &Login, host: &HostView, agent: Agent) -> io::Result<Outcome> {
+    let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
+    let is_forwarded = agent == Agent::Forwarded;
+    let Some(mut messages) = try_login(&ssh, !is_forwarded)? else { return Ok(Outcome::Works) };
+    if is_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
+        let Some(with_agent) = try_login(&ssh, true)? else { return Ok(Outcome::NeedsForwardedAgent) };
+        messages = with_agent;
+    }
+    let error = LoginError::from_messages(&messages);
+    let last_line = messages.lines().last().unwrap_or_default().to_owned();
+    let (name, hint) = (&host.name, error.hint(host.name.as_str(), false));
+    let (cause, fix) = match error {
+        LoginError::UnknownHostKey => match HostKey::fetch(&ssh)? {
+            Some(key) => return Ok(Outcome::UnknownKey(key)),
+            None => (
+                "cannot fetch the host key".to_owned(),
+                format!("run 'ssh {name} true'; a jump host's key may be unknown"),
+            ),
+        },
+        LoginError::ChangedHostKey => ("its host key has changed or is revoked".to_owned(), hint),
+        LoginError::Denied if agent != Agent::Gone => {
+            let user = ssh.effective_config().user.map_or_else(String::new, |user| format!("{user}@"));
+            let fix = format!(
+                "create a key with ssh-keygen and run 'ssh-copy-id {user}{name}'; load a key that has a passphrase with ssh-add"
+            );
+            (last_line, fix)
+        }
+        LoginError::Network(line) => (line, hint),
+        LoginError::Denied | LoginError::Closed | LoginError::Other => (last_line, hint),
+    };
+    Ok(Outcome::Fails { cause, fix })
+}
+
+/// Shows the unknown keys, and returns whether it recorded them.
+fn record_keys(results: &[(&HostView, Outcome)], is_confirmed: bool, console: &Console) -> Result<bool, Failure> {
+    // If two hosts claim one name, only one key is recorded, and the other host is then reported as changed.
+    let mut keys = BTreeMap::new();
+    for (host, outcome) in results {
+        if let Outcome::UnknownKey(key) = outcome {
+            keys.entry(&host.name).or_insert((host.address, key));
+        }
+    }
+    if keys.is_empty() {
+        return Ok(false);
+    }
+    let lines = keys.iter().map(|(name, (address, key))| format!("  {name} ({address}) {}\n", key.fingerprint));
+    console.print(&format!("Unknown host keys:\n{}", lines.collect::<String>()))?;
+    if !is_confirmed && !ask_to_record(console) {
+        return Ok(false);
+    }
+    let mut names_by_file: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for (name, (_, key)) in keys {
+        key.record().map_err(|error| {
+            let message = format!("cannot change {} ({error})", key.file.display());
+            Failure::new(Exit::Failed, message, "check the permissions and the free disk space")
+        })?;
+        names_by_file.entry(&key.file).or_default().push(name.as_str());
+    }
+    for (file, names) in names_by_file {
+        console.print(&format!("Recorded in {}: {}\n", file.display(), fold(names)))?;
+    }
+    Ok(true)
+}
+
+fn ask_to_record(console: &Console) -> bool {
+    if !io::stdin().is_terminal() {
+        return false;
+    }
+    console.print_stderr("Compare the fingerprints with your administrator's list. Record these keys? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+}
+
+fn report(results: &[(&HostView, Outcome)], console: &Console) -> Result<Exit, Failure> {
+    let (mut working, mut need_agent, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    for (host, outcome) in results {
+        let name = host.name.as_str();
+        match outcome {
+            Outcome::Works => working.push(name),
+            Outcome::NeedsForwardedAgent => {
+                working.push(name);
+                need_agent.push(name);
+            }
+            Outcome::UnknownKey(_) => unknown.push(name),
+            Outcome::Fails { cause, fix } => {
+                console.print_failure(&Failure::new(Exit::Failed, format_args!("{name}: {cause}"), fix));
+            }
+        }
+    }
+    if !unknown.is_empty() {
+        let message = format!("{}: the host key is not recorded", fold(unknown));
+        console.print_failure(&Failure::new(Exit::Failed, message, "confirm the keys on a terminal, or add --yes"));
+    }
+    if !need_agent.is_empty() {
+        console.warn(format_args!(
+            "logins to {} need your forwarded ssh agent, so jobs that start after you disconnect will fail; \
+             create a key on this host with ssh-keygen and install it with ssh-copy-id",
+            fold(need_agent)
+        ));
+    }
+    let failed_count = results.len() - working.len();
+    let exit = if working.is_empty() { Exit::Failed } else { Exit::Partial };
+    if !working.is_empty() {
+        console.print(&format!("Unattended logins work: {}\n", fold(working)))?;
+    }
+    if failed_count == 0 {
+        return Ok(Exit::Success);
+    }
+    Err(Failure::new(exit, format_args!("unattended logins fail on {failed_count} of {} hosts", results.len()), ""))
+}

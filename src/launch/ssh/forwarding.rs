@@ -1,0 +1,29 @@
+//! Tells the user when agent or X11 forwarding is withheld from a host.
+
+use super::command::{Login, passthrough_args};
+use crate::cli::console::Console;
+use crate::model::HostView;
+
+/// Reports the `keywords` that were set to `no`, except those that the command line enables, because it takes precedence.
+pub(crate) fn report_disabled_forwardings(keywords: &[&str], login: &Login, host: &HostView, console: &Console) {
+    let args = passthrough_args(&login.options);
+    let is_requested = |keyword: &str| args.iter().filter_map(|arg| arg.to_str()).any(|arg| sets(arg, keyword));
+    let disabled: Vec<&str> = keywords.iter().copied().filter(|keyword| !is_requested(keyword)).collect();
+    if !disabled.is_empty() {
+        console.info(format_args!(
+            "disabled {} because the name {} does not resolve to that host; list trusted names in [ssh] names",
+            disabled.join(" and "),
+            host.name,
+        ));
+    }
+}
+
+/// Whether an argument of ssh sets the option `keyword`.
+fn sets(arg: &str, keyword: &str) -> bool {
+    let name = match arg {
+        "-A" => "ForwardAgent",
+        "-X" | "-Y" => "ForwardX11",
+        _ => arg.trim_start_matches("-o").trim_start().split(['=', ' ']).next().unwrap_or_default(),
+    };
+    name.eq_ignore_ascii_case(keyword)
+}

@@ -1,0 +1,109 @@
+//! Recognises why a login failed from what ssh printed. ssh exits with 255 whatever the cause.
+
+use std::env;
+use std::os::unix::net::UnixStream;
+
+/// Messages about the network or a busy sshd, which may well be gone at the next attempt.
+const NETWORK_MESSAGES: [&str; 13] = [
+    "Connection refused",
+    "Connection reset",
+    "timed out",
+    "No route to host",
+    "Network is unreachable",
+    "Broken pipe",
+    "Software caused connection abort",
+    "Temporary failure in name resolution",
+    "exchange_identification",
+    "banner exchange",
+    "closed by remote host",
+    "not responding",
+    "read from master failed",
+];
+
+/// The cause of a failed login.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LoginError {
+    /// The connection failed, with this message.
+    Network(String),
+    /// The server closed the connection without a reason: either it is busy, or the account may not log in.
+    Closed,
+    UnknownHostKey,
+    ChangedHostKey,
+    Denied,
+    Other,
+}
+
+impl LoginError {
+    pub fn from_messages(messages: &str) -> Self {
+        let contains = |text| messages.contains(text);
+        let network_line = messages.lines().find(|line| NETWORK_MESSAGES.iter().any(|text| line.contains(text)));
+        if contains("IDENTIFICATION HAS CHANGED") || contains("REVOKED HOST KEY") {
+            Self::ChangedHostKey
+        } else if contains("Host key verification failed") {
+            Self::UnknownHostKey
+        } else if contains("Permission denied (") || contains("Too many authentication failures") {
+            Self::Denied
+        } else if let Some(line) = network_line {
+            Self::Network(line.trim().to_owned())
+        } else if contains("Connection closed by") {
+            Self::Closed
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Names the cause and the remedy. `could_prompt` says whether ssh was allowed to ask the user.
+    pub fn hint(&self, host: &str, could_prompt: bool) -> String {
+        let prepare = "run 'peermon ssh-config prepare'";
+        match self {
+            Self::UnknownHostKey => {
+                format!("the host key of {host} is not known; {prepare} once to record all hosts' keys")
+            }
+            Self::ChangedHostKey => {
+                format!("the host key of {host} has changed; ask the administrator, then run 'ssh-keygen -R {host}'")
+            }
+            Self::Denied if has_lost_agent() => "your ssh agent is gone: a forwarded agent ends with the login that \
+                forwarded it; for unattended jobs, create a key on this host"
+                .to_owned(),
+            Self::Denied if !could_prompt => {
+                format!(
+                    "ssh cannot ask for a password here, so it needs a key or an agent; {prepare} to check all hosts"
+                )
+            }
+            Self::Denied => format!("{host} refused the login; {prepare} to check all hosts"),
+            Self::Network(_) | Self::Closed | Self::Other => format!("check that 'ssh {host} true' works"),
+        }
+    }
+}
+
+fn has_lost_agent() -> bool {
+    env::var_os("SSH_AUTH_SOCK").is_some_and(|socket| !socket.is_empty() && UnixStream::connect(socket).is_err())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_take_precedence_over_network_errors() {
+        for (messages, expected) in [
+            ("Host key verification failed.\r\n", LoginError::UnknownHostKey),
+            (
+                "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed.",
+                LoginError::ChangedHostKey,
+            ),
+            (
+                "ada@gate: Permission denied (publickey).\r\nkex_exchange_identification: Connection closed",
+                LoginError::Denied,
+            ),
+            ("Connection closed by 192.0.2.1 port 22\r\n", LoginError::Closed),
+            ("command-line: line 0: Bad configuration option: prot\r\n", LoginError::Other),
+            (
+                "Welcome\nread: Connection reset by peer\r\n",
+                LoginError::Network("read: Connection reset by peer".into()),
+            ),
+        ] {
+            assert_eq!(LoginError::from_messages(messages), expected, "{messages}");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Logins that never ask the user anything, to test a host or to fetch its key.
+
+use std::env;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use nix::sys::socket::{getsockopt, sockopt};
+
+use super::command::SshCommand;
+use crate::os::entropy;
+use crate::os::fs::atomic_file;
+use crate::os::process::tool::wait_until;
+
+/// Bounds a login that hangs after it has connected, for example on a home directory.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A shared connection would hide a login that fails, and the host is not trusted with any forwarding.
+const OPTIONS: [(&str, &str); 10] = [
+    ("BatchMode", "yes"),
+    ("ControlMaster", "no"),
+    ("ControlPath", "none"),
+    ("RemoteCommand", "none"),
+    ("RequestTTY", "no"),
+    ("PermitLocalCommand", "no"),
+    ("ClearAllForwardings", "yes"),
+    ("ForwardAgent", "no"),
+    ("ForwardX11", "no"),
+    ("LogLevel", "INFO"),
+];
+
+const AGENT_VAR: &str = "SSH_AUTH_SOCK";
+
+/// The state of the agent in `SSH_AUTH_SOCK`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Agent {
+    Absent,
+    Gone,
+    Local,
+    /// sshd relays it, so it ends with this login.
+    Forwarded,
+}
+
+impl Agent {
+    pub fn detect() -> Self {
+        let Some(path) = env::var_os(AGENT_VAR).filter(|path| !path.is_empty()) else { return Self::Absent };
+        let Ok(socket) = UnixStream::connect(path) else { return Self::Gone };
+        let listener = getsockopt(&socket, sockopt::PeerCredentials).ok();
+        let name = listener.and_then(|listener| fs::read_to_string(format!("/proc/{}/comm", listener.pid())).ok());
+        // /proc may hide the listener.
+        let is_forwarded =
+            name.map_or_else(|| env::var_os("SSH_CONNECTION").is_some(), |name| name.starts_with("sshd"));
+        if is_forwarded { Self::Forwarded } else { Self::Local }
+    }
+}
+
+/// Runs `true` on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
+pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<String>> {
+    let scratch = ScratchDir::create()?;
+    // A file, because a ProxyCommand can keep a pipe open.
+    let log = scratch.0.join("log");
+    let ssh = ssh.clone().with_options(&OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
+    let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&["true".into()]).into_process();
+    if !use_agent {
+        command.env_remove(AGENT_VAR);
+    }
+    // BatchMode does not reach the ssh that connects to a jump host.
+    command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?;
+    let Some(status) = wait_until(&mut child, Instant::now() + LOGIN_TIMEOUT) else {
+        child.kill()?;
+        child.wait()?;
+        return Ok(Some(format!("the login timed out after {} s", LOGIN_TIMEOUT.as_secs())));
+    };
+    let messages = String::from_utf8_lossy(&fs::read(log)?).trim().to_owned();
+    Ok((!status.success()).then(|| if messages.is_empty() { format!("ssh failed ({status})") } else { messages }))
+}
+
+/// A key that a host has presented and that the user has not accepted yet.
+#[derive(Debug)]
+pub(crate) struct HostKey {
+    /// The known-hosts line, as ssh itself wrote it.
+    line: String,
+    /// The key's type and hash.
+    pub fingerprint: String,
+    /// Where ssh would record it.
+    pub file: PathBuf,
+}
+
+impl HostKey {
+    /// Lets ssh record the key in a scratch file, so that the route, the name and its hashing are those of a real login.
+    /// No credential is offered to the unverified host. Returns `None` if ssh does not get as far as the host.
+    pub fn fetch(ssh: &SshCommand) -> io::Result<Option<Self>> {
+        let file = ssh.effective_config().user_known_hosts;
+        let file = file.ok_or_else(|| io::Error::other("the ssh configuration has no UserKnownHostsFile"))?;
+        let scratch = ScratchDir::create()?;
+        let path = scratch.0.join("known_hosts");
+        let options = [
+            ("UserKnownHostsFile", format!("\"{}\"", path.display()).replace('%', "%%")),
+            ("StrictHostKeyChecking", "accept-new".to_owned()),
+            ("CheckHostIP", "no".to_owned()),
+            ("UpdateHostKeys", "no".to_owned()),
+            ("PreferredAuthentications", "none".to_owned()),
+        ];
+        try_login(&ssh.clone().with_options(&options), true)?;
+        if !path.exists() {
+            return Ok(None);
+        }
+        Ok(Some(Self { line: fs::read_to_string(&path)?, fingerprint: fingerprint(&path)?, file }))
+    }
+
+    /// Appends the key to its file.
+    pub fn record(&self) -> io::Result<()> {
+        atomic_file::create_parent_dirs(&self.file)?;
+        let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.file)?;
+        let separator = if fs::read(&self.file)?.last().is_none_or(|last| *last == b'\n') { "" } else { "\n" };
+        file.write_all(format!("{separator}{}", self.line).as_bytes())
+    }
+}
+
+fn fingerprint(known_hosts: &Path) -> io::Result<String> {
+    let output = Command::new("ssh-keygen").arg("-lf").arg(known_hosts).output();
+    let output = output.map_err(|error| io::Error::other(format!("cannot run ssh-keygen: {error}")))?;
+    match String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>()[..] {
+        [_bits, hash, .., kind] => Ok(format!("{} {hash}", kind.trim_matches(['(', ')']))),
+        _ => Err(io::Error::other("ssh-keygen cannot read the host's key")),
+    }
+}
+
+/// A private directory that is removed on drop.
+struct ScratchDir(PathBuf);
+
+impl ScratchDir {
+    fn create() -> io::Result<Self> {
+        let path = env::temp_dir().join(format!("peermon-login-{:016x}", entropy::random_u64()));
+        match DirBuilder::new().mode(0o700).create(&path) {
+            Ok(()) => Ok(Self(path)),
+            Err(error) => Err(io::Error::other(format!("cannot create {}: {error}", path.display()))),
+        }
+    }
+}
+
+impl Drop for ScratchDir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

@@ -1,0 +1,65 @@
+//! `peermon ssh-config prepare`.
+
+use super::lab::run;
+
+#[test]
+fn keys_are_recorded_only_after_confirmation() {
+    run(r#"
+start_lab 1 1
+# node4's name does not resolve, so it is reached by address with a HostKeyAlias.
+sed /node4/d /etc/hosts >hosts && cat hosts >/etc/hosts
+printf '# no newline' >~/.ssh/known_hosts
+printf '%s\n' 'HashKnownHosts yes' 'RemoteCommand false' >~/.ssh/config
+exits 1 'add --yes' peermon ssh-config prepare </dev/null >shown
+for host in 3 4; do grep -F "$(ssh-keygen -lf "$LAB_DIR/$host/key.pub" | cut -d' ' -f2)" shown | grep -q "node$host"; done
+echo n | exits 1 '' script -qec 'peermon ssh-config prepare' /dev/null
+same "$(<~/.ssh/known_hosts)" '# no newline'
+exits 1 '' grep Accepted "$LAB_DIR"/sshd-*.log
+echo y | script -qec 'peermon ssh-config prepare --exclude node4' /dev/null
+exits 5 'node4: the host key is not recorded' peermon ssh-config prepare </dev/null
+peermon ssh-config prepare --yes | grep -qF 'logins work: node[3-4]'
+same "$(grep -c '^|1|' ~/.ssh/known_hosts)" 2
+echo 'BatchMode yes' >~/.ssh/config
+for host in 3 4; do peermon run --where "name == node$host" -- true; done
+exits 2 '' ls -d "${TMPDIR:-/tmp}"/peermon-login-*
+"#);
+}
+
+#[test]
+fn failed_logins_are_reported_with_their_causes() {
+    run(r#"
+start_lab 1 1 1 1
+for host in 3 5 6; do echo "node$host $(host_key $host)"; done >~/.ssh/known_hosts
+echo "node4 $(host_key 3)" >>~/.ssh/known_hosts
+cp ~/.ssh/known_hosts before
+# A shared connection must not hide that node5 now refuses the key.
+share_connections 60
+ssh node5 true
+start_sshd 5 -o PubkeyAuthentication=no
+stop_sshd 6
+exits 5 'fail on 3 of 4 hosts' peermon ssh-config prepare --yes >output
+grep -q 'logins work: node3$' output
+for text in 'node4: its host key has changed' 'node5: .*Permission denied' 'ssh-copy-id root@node5' 'node6: .*Connection refused'; do
+    grep -q "$text" "$LAB_DIR/stderr.log"
+done
+cmp before ~/.ssh/known_hosts
+"#);
+}
+
+#[test]
+fn dependence_on_a_forwarded_agent_is_reported() {
+    run(r#"
+start_lab 1
+eval "$(ssh-agent)"
+ssh-add -q
+prepare_remotely() { ssh -A node3 /mnt/peermon ssh-config prepare --port 1; }
+exits 0 '' prepare_remotely
+same "$(<"$LAB_DIR/stderr.log")" ''
+rm ~/.ssh/id_ed25519
+exits 0 'node3 need your forwarded ssh agent' prepare_remotely
+same "$(peermon ssh-config prepare 2>&1)" 'Unattended logins work: node3'
+kill "$SSH_AGENT_PID"
+eventually ended "$SSH_AGENT_PID"
+exits 1 'agent is gone' peermon ssh-config prepare
+"#);
+}
