@@ -1,7 +1,7 @@
-//! The requests that a reservation's holder sends.
+//! The requests that a reservation's holder sends, and the one that supplies its GPU processes.
 
 use super::{Client, ClientError};
-use crate::model::reservation::{Hold, HoldAnswer};
+use crate::model::reservation::{GpuProcess, Hold, HoldAnswer};
 use crate::wire::client::{Reply, Request};
 
 /// How released daemons begin the refusal of an unknown request type: up to 11a464b, and from 3373d26. A refusal has no
@@ -13,6 +13,22 @@ impl Client {
     pub(crate) fn hold(&mut self, hold: Hold) -> Result<HoldAnswer, ClientError> {
         match self.exchange(&Request::Hold(hold))? {
             Reply::Held(answer) => Ok(answer),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    /// This user's processes that compute on the GPUs of the daemon's host.
+    pub(crate) fn gpu_processes(&mut self) -> Result<Vec<GpuProcess>, ClientError> {
+        match self.exchange(&Request::GpuProcesses)? {
+            Reply::GpuProcesses(processes) => Ok(processes),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    /// Reports the GPU processes of all users.
+    pub(crate) fn submit_gpu_processes(&mut self, processes: Vec<GpuProcess>) -> Result<(), ClientError> {
+        match self.exchange(&Request::SubmitGpuProcesses(processes))? {
+            Reply::Ack => Ok(()),
             other => Err(self.unexpected_reply(other)),
         }
     }

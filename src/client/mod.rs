@@ -258,6 +258,7 @@ impl Client {
             | Reply::Ack
             | Reply::Claimed(_)
             | Reply::Held(_)
+            | Reply::GpuProcesses(_)
             | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),
         }
     }

@@ -4,6 +4,20 @@
 
 use crate::model::NodeId;
 
+/// The most GPU processes in one request, which must fit in 4 KiB.
+pub const GPU_PROCESSES_MAX: usize = 256;
+
+/// A process that computes on one of this host's GPUs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GpuProcess {
+    /// Its id.
+    pub pid: u32,
+    /// Its owner.
+    pub uid: u32,
+    /// The GPU's bit in a slot mask.
+    pub gpu: u32,
+}
+
 /// Set in a `NotNow` answer if the obstacle is brief: the host is sampling its GPUs or has just restarted.
 pub const SETTLING: u32 = 1 << 31;
 

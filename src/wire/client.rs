@@ -16,7 +16,7 @@ pub use super::table::{CurrentRow, EncodedRow};
 use super::{claim, first_release, hold, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::reservation::{Hold, HoldAnswer, Topic};
+use crate::model::reservation::{GpuProcess, Hold, HoldAnswer, Topic};
 
 /// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;
@@ -50,6 +50,10 @@ pub enum Request {
     Release(u64),
     /// Asks for one [`Reply::Ack`] now and one for each later event.
     Subscribe(Topic),
+    /// Replaces the list of processes that compute on this host's GPUs. Only the sensor may send it.
+    SubmitGpuProcesses(Vec<GpuProcess>),
+    /// The client's own processes in that list.
+    GpuProcesses,
 }
 
 /// A request to stop sending new work to a host.
@@ -108,6 +112,8 @@ pub enum Reply {
     History(Box<HistoryReply>),
     /// To [`Request::Hold`].
     Held(HoldAnswer),
+    /// To [`Request::GpuProcesses`].
+    GpuProcesses(Vec<GpuProcess>),
     /// The request was not understood or not granted.
     Refused(String),
 }
@@ -162,6 +168,8 @@ mod request {
     pub const RELEASE: u64 = 17;
     pub const SUBSCRIBE_SAMPLE: u64 = 18;
     pub const SUBSCRIBE_WAITER: u64 = 19;
+    pub const SUBMIT_GPU_PROCESSES: u64 = 20;
+    pub const GPU_PROCESSES: u64 = 21;
 }
 
 /// The wire codes of the reply types. In every version, a refusal has the same code, followed by its text.
@@ -175,6 +183,7 @@ mod reply {
     pub const CLAIMED: u64 = 6;
     pub const HISTORY: u64 = 7;
     pub const HELD: u64 = 16;
+    pub const GPU_PROCESSES: u64 = 17;
 }
 
 /// The body length in a request's header.
@@ -204,6 +213,10 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Release(number) => frame(1, request::RELEASE, |out| out.uint(*number)),
         Request::Subscribe(Topic::Sample) => frame(0, request::SUBSCRIBE_SAMPLE, |_| {}),
         Request::Subscribe(Topic::Waiter(id)) => frame(1, request::SUBSCRIBE_WAITER, |out| out.uint(*id)),
+        Request::SubmitGpuProcesses(processes) => {
+            frame(1, request::SUBMIT_GPU_PROCESSES, |out| hold::write_processes(out, processes))
+        }
+        Request::GpuProcesses => frame(0, request::GPU_PROCESSES, |_| {}),
         Request::Drain(None) => frame(0, request::UNDRAIN, |_| {}),
         Request::Claim(host, claim_request) => frame(5, request::CLAIM, |out| {
             out.id(*host);
@@ -253,6 +266,8 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::RELEASE => fields.read(1, |reader| reader.uint()).map(Request::Release),
         request::SUBSCRIBE_SAMPLE => fields.read(0, |_| Ok(Request::Subscribe(Topic::Sample))),
         request::SUBSCRIBE_WAITER => fields.read(1, |reader| Ok(Request::Subscribe(Topic::Waiter(reader.uint()?)))),
+        request::SUBMIT_GPU_PROCESSES => fields.read(1, hold::read_processes).map(Request::SubmitGpuProcesses),
+        request::GPU_PROCESSES => fields.read(0, |_| Ok(Request::GpuProcesses)),
         request::UNDRAIN => fields.read(0, |_| Ok(Request::Drain(None))),
         request::CLAIM => fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?))),
         request::HOST_HISTORY => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Host(reader.name()?)))),
@@ -273,6 +288,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::Status(status) => frame(1, reply::STATUS, |out| out.object(status)),
         Reply::Placed => frame(0, reply::PLACED, |_| {}),
         Reply::Held(answer) => frame(hold::ANSWER_FIELDS, reply::HELD, |out| hold::write_answer(out, *answer)),
+        Reply::GpuProcesses(processes) => frame(1, reply::GPU_PROCESSES, |out| hold::write_processes(out, processes)),
         Reply::Ack => frame(0, reply::ACK, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::CLAIMED, |out| claim::write_answer(out, *answer)),
         Reply::History(history) => frame(1, reply::HISTORY, |out| out.object(history)),
@@ -311,6 +327,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.object()?))),
         reply::PLACED => fields.read(0, |_| Ok(Reply::Placed)),
         reply::HELD => fields.read(hold::ANSWER_FIELDS, hold::read_answer).map(Reply::Held),
+        reply::GPU_PROCESSES => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
         reply::ACK => fields.read(0, |_| Ok(Reply::Ack)),
         reply::CLAIMED => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.object()?))),

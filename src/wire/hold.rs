@@ -2,7 +2,7 @@
 
 use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::reservation::{Hold, HoldAnswer};
+use crate::model::reservation::{GPU_PROCESSES_MAX, GpuProcess, Hold, HoldAnswer};
 
 pub(super) const FIELDS: usize = 6;
 pub(super) const ANSWER_FIELDS: usize = 3;
@@ -48,6 +48,22 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldAnswer, CborErr
     }
 }
 
+/// Writes only the first [`GPU_PROCESSES_MAX`].
+pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
+    let processes = &processes[..processes.len().min(GPU_PROCESSES_MAX)];
+    out.array(processes.len());
+    for process in processes {
+        out.array(3);
+        [process.pid, process.uid, process.gpu].into_iter().for_each(|field| out.uint(field));
+    }
+}
+
+pub(super) fn read_processes(reader: &mut Reader<'_>) -> Result<Vec<GpuProcess>, CborError> {
+    let read =
+        |reader: &mut Reader<'_>| Ok(GpuProcess { pid: reader.uint()?, uid: reader.uint()?, gpu: reader.uint()? });
+    reader.list(GPU_PROCESSES_MAX, |reader| reader.row(3, read))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,5 +95,12 @@ mod tests {
             assert_eq!(decode_reply(&hex(body)), Ok(Reply::Held(answer)));
         }
         assert!(decode_request(&encode_request(&Request::Hold(Hold { running_on: 1 << 16, ..hold }))[4..]).is_err());
+    }
+
+    #[test]
+    fn longest_process_list_fits_in_a_request() {
+        let process = GpuProcess { pid: u32::MAX, uid: u32::MAX, gpu: 1 << 15 };
+        let frame = encode_request(&Request::SubmitGpuProcesses(vec![process; GPU_PROCESSES_MAX + 1]));
+        assert_eq!(decode_request(&frame[4..]), Ok(Request::SubmitGpuProcesses(vec![process; GPU_PROCESSES_MAX])));
     }
 }

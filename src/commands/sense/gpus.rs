@@ -171,8 +171,13 @@ impl Supervisor<'_> {
                     is_forwarded = true;
                 }
                 Some(Event::Reading(gpus)) => {
+                    let had_processes = self.last_gpus.list.iter().any(|gpu| !gpu.compute_pids.is_empty());
                     self.last_gpus = self.known_cards.fill_in(self.machine, gpus);
                     self.report(&self.last_gpus);
+                    let processes = gpu::compute_processes(self.machine, &self.last_gpus);
+                    if had_processes || !processes.is_empty() {
+                        self.reporter.submit_gpu_processes(processes);
+                    }
                     // This reading may have begun before the request, so only the next one certainly answers it.
                     (last_reading_at, was_requested, is_forwarded) = (clock::now(), is_forwarded, false);
                 }

@@ -17,6 +17,7 @@ use crate::commands::daemon::exit_on_stdin_close;
 use crate::config::sense::{CheckAction, Sense};
 use crate::daemon::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
 use crate::facts::{Gpus, HostFacts};
+use crate::model::reservation::GpuProcess;
 use crate::sensors::checks::{BuiltInCheck, CheckOutcome};
 use crate::sensors::{LocalMachine, Slice};
 use args::SenseArgs;
@@ -76,6 +77,15 @@ impl Reporter {
         let result = Client::connect(&self.daemon, &self.settings.environment)
             .and_then(|mut client| client.submit_facts(&encoded));
         result.unwrap_or_else(log);
+    }
+
+    /// Sends the processes that compute on GPUs. An older daemon has no use for them.
+    fn submit_gpu_processes(&self, processes: Vec<GpuProcess>) {
+        let result = Client::connect(&self.daemon, &self.settings.environment)
+            .and_then(|mut client| client.submit_gpu_processes(processes));
+        if let Some(error) = result.err().filter(|error| !error.is_from_older_daemon()) {
+            log(error);
+        }
     }
 
     /// The GPU health check: whether the sensor has reported a driver problem or a failed card.

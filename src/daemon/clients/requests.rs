@@ -18,7 +18,7 @@ use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, FactSource, submitted_fact_kind};
-use crate::model::reservation::Topic;
+use crate::model::reservation::{GpuProcess, Topic};
 use crate::model::{
     Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding, Reachability,
     RejectCount, Row, SeedFinding, SeedState, Timestamp,
@@ -80,6 +80,8 @@ pub(crate) struct RequestHandler {
     /// The start of the one-second window in which `claims` counts each user's requests.
     claims_window_start: Timestamp,
     claim_counts: BTreeMap<(UserId, bool), u32>,
+    /// From the latest GPU sample.
+    gpu_processes: Vec<GpuProcess>,
     /// `None` if history is disabled.
     history: Option<HistoryStore>,
     pub(super) reservations: ReservationLink,
@@ -106,6 +108,7 @@ impl RequestHandler {
             legacy_cache: None,
             claims_window_start: Timestamp::default(),
             claim_counts: BTreeMap::new(),
+            gpu_processes: Vec::new(),
             history,
             reservations,
         }
@@ -140,6 +143,10 @@ impl RequestHandler {
             Request::Status => Reply::Status(Box::new(self.status(now))),
             Request::Place(placements) => self.record_placements(now, client, &placements),
             Request::SubmitFacts(facts) => self.accept_facts(client.user, facts),
+            Request::SubmitGpuProcesses(processes) => self.accept_gpu_processes(client.user, processes),
+            Request::GpuProcesses => Reply::GpuProcesses(
+                self.gpu_processes.iter().copied().filter(|process| UserId(process.uid) == client.user).collect(),
+            ),
             Request::Drain(order) => self.drain(client, is_admin, order),
             Request::Claim(host, claim) => self.reserve(now, client, Operation::Claim(host, claim)),
             Request::Hold(hold) => self.reserve(now, client, Operation::Hold(hold)),
@@ -272,6 +279,14 @@ impl RequestHandler {
             // The send fails only if the process is exiting.
             let _ = self.core.send(CoreCommand::ExternalFacts(source, facts));
         }
+        Reply::Ack
+    }
+
+    fn accept_gpu_processes(&mut self, user: UserId, processes: Vec<GpuProcess>) -> Reply {
+        if ![self.info.daemon_user, UserId(0)].contains(&user) {
+            return Reply::Refused("only this host's own sensors may submit GPU processes".to_owned());
+        }
+        self.gpu_processes = processes;
         Reply::Ack
     }
 

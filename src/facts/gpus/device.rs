@@ -56,6 +56,9 @@ pub struct Gpu {
     /// The users who have reserved it or run compute processes on it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub user_names: Vec<String>,
+    /// The ids of its compute processes. Only the sensor knows them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub compute_pids: Vec<u32>,
     /// How long it had been in its state when the report was made.
     #[serde(skip)]
     pub state_seconds: Option<u64>,

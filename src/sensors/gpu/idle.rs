@@ -70,6 +70,7 @@ impl FreeRule {
             // In a container the driver lists the host's process ids, whose owners cannot be looked up.
             gpu.users = (pids.is_empty() || !owners.is_empty()).then(|| u8::try_from(owners.len()).unwrap_or(u8::MAX));
             gpu.user_names = owners.into_iter().map(user_name).collect();
+            gpu.compute_pids.clone_from(pids);
             gpu.closed = activity.is_exclusive && !pids.is_empty();
         }
         gpu.free = self.is_free(&gpu, activity);

@@ -14,10 +14,12 @@ mod processes;
 mod smi;
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::machine::{LocalMachine, read};
 use crate::facts::{Gpu, Gpus};
+use crate::model::reservation::GpuProcess;
 pub use idle::FreeRule;
 pub use known_cards::KnownCards;
 
@@ -54,6 +56,18 @@ impl GpuReader {
         gpus.list.extend(cards.iter().filter_map(|card| intel::read_card(machine, card, rule)));
         gpus
     }
+}
+
+/// The compute processes in a reading whose owners can be looked up.
+#[must_use]
+pub fn compute_processes(machine: &LocalMachine, gpus: &Gpus) -> Vec<GpuProcess> {
+    let uses =
+        gpus.list.iter().zip(0..u32::BITS).flat_map(|(gpu, slot)| gpu.compute_pids.iter().map(move |pid| (*pid, slot)));
+    uses.filter_map(|(pid, slot)| {
+        let uid = fs::metadata(machine.proc.join(pid.to_string())).ok()?.uid();
+        Some(GpuProcess { pid, uid, gpu: 1 << slot })
+    })
+    .collect()
 }
 
 fn drm_cards(machine: &LocalMachine) -> Vec<PathBuf> {

@@ -133,3 +133,54 @@ peermon mpigen -n 8 -q -x -I --strict --wait 30 hosts
 same "$(grep -c slots=4 hosts)" 2
 "#);
 }
+
+#[test]
+fn drained_host_gives_no_reservation() {
+    run(r#"
+start_lab 1
+smarterSSH -- true
+on 3 peermon drain --reason 'new fan'
+is_drained() { [[ $(peermon query --all --fields drain_reason --output csv 2>&1) == *'new fan'* ]]; }
+eventually is_drained
+exits 125 'drained: new fan' smarterSSH --back --gpu 1 -- true
+exits 125 'drained: new fan' smarterSSH --host node3 --gpu 1 -- true
+smarterSSH --back -- true
+"#);
+}
+
+#[test]
+fn configured_remote_command_runs_under_the_reservation() {
+    run(r#"
+start_lab 1
+echo 'RemoteCommand echo %n $PEERMON_GPUS ${PEERMON_RESERVATION:+held} 100%%' >>~/.ssh/config
+same "$(smarterSSH --gpu 1 </dev/null)" 'node3 0 held 100%'
+exits 7 'instead of the RemoteCommand' smarterSSH --gpu 1 --wait 20 -- 'exit 7'
+"#);
+}
+
+#[test]
+fn job_on_another_gpu_is_warned() {
+    run(r#"
+start_lab 2
+kfd=$LAB_DIR/3/sysfs/class/kfd/kfd
+for gpu in 0 1; do
+    mkdir -p "$LAB_DIR/3/sysfs/class/drm/card$gpu/device/drm/renderD12$gpu" "$kfd/proc" "$kfd/topology/nodes/$gpu"
+    echo "drm_render_minor 12$gpu" >"$kfd/topology/nodes/$gpu/properties"
+    echo "1$gpu" >"$kfd/topology/nodes/$gpu/gpu_id"
+done
+# compute PID GPU
+compute() { mkdir -p "$LAB_DIR/3/$1" "$kfd/proc/$1" && echo 4096 >"$kfd/proc/$1/vram_1$2"; }
+peermon run --gpu 1 -- sh -c 'echo $$ $PEERMON_GPUS >first; exec sleep 300' 2>first.err &
+eventually test -s first
+read -r first first_gpu <first
+compute "$first" "$first_gpu"
+smarterSSH --gpu 1 --wait 20 -- 'echo $$ >/tmp/second; exec sleep 300' 2>second.err &
+eventually test -s /tmp/second
+compute "$(</tmp/second)" "$first_gpu"
+eventually grep -q "process $(</tmp/second) (sleep) computes on a GPU outside" second.err
+kill "$(</tmp/second)"
+peermon run --gpu 1 -- env "ROCR_VISIBLE_DEVICES=$first_gpu" sleep 300 2>third.err &
+eventually grep -q "has ROCR_VISIBLE_DEVICES=$first_gpu" third.err
+exits 1 '' grep warning first.err
+"#);
+}

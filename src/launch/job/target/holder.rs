@@ -10,10 +10,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::unistd::{setsid, ttyname};
+use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
 use super::processes::{JobProcesses, Leader, MARKER_VAR};
+use super::wrong_gpu::WrongGpuCheck;
 use crate::client::{Client, DaemonEndpoint, DaemonLocation, DaemonSelector};
 use crate::config::Environment;
 use crate::config::client::read_files;
@@ -45,7 +46,6 @@ pub(crate) struct HolderConfig {
     kind: JobKind,
     leader: Leader,
     daemon: DaemonAddress,
-    terminal: Option<OsString>,
     idle_timeout: Duration,
 }
 
@@ -80,17 +80,26 @@ impl HolderConfig {
         }
     }
 
-    fn announce_lapse(&self) -> io::Result<()> {
-        let Some(path) = &self.terminal else { return Ok(()) };
+    fn announce_lapse(&self) {
         let idle = match self.idle_timeout.as_secs() {
             seconds @ ..120 => format!("{seconds} seconds"),
             seconds => format!("{} minutes", seconds / 60),
         };
-        let notice = format!(
-            "\r\npeermon: your GPU reservation has lapsed after {idle} without use. Other jobs may now get these GPUs.\r\n"
-        );
+        self.notify(&format!(
+            "your GPU reservation has lapsed after {idle} without use. Other jobs may now get these GPUs."
+        ));
+    }
+
+    /// Writes a line to the error stream of the job's first process. After a logout there is none.
+    fn notify(&self, message: &str) {
         let flags = OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
-        OpenOptions::new().write(true).custom_flags(flags.bits()).open(path)?.write_all(notice.as_bytes())
+        let stream = OpenOptions::new().append(true).custom_flags(flags.bits()).open(self.leader.stderr_path());
+        if let Ok(mut stream) = stream
+            && self.leader.is_running()
+        {
+            // The terminal may be in raw mode and in the middle of a line.
+            let _ = stream.write_all(format!("\r\npeermon: {message}\r\n").as_bytes());
+        }
     }
 }
 
@@ -114,7 +123,6 @@ pub(super) fn start(
             DaemonEndpoint::Unix(path) => DaemonAddress::Unix(std::path::absolute(path)?.into()),
             DaemonEndpoint::Tcp(address) => DaemonAddress::Tcp(*address),
         },
-        terminal: ttyname(io::stderr()).ok().map(OsString::from),
         idle_timeout: idle_timeout.map_or(DEFAULT_IDLE_TIMEOUT, |timeout| timeout.0),
     };
     let (reader, writer) = io::pipe()?;
@@ -143,16 +151,17 @@ pub(crate) fn watch(config: &HolderConfig) -> io::Result<()> {
     config.renew(Duration::ZERO);
     io::stdout().write_all(b"\n")?;
     let mut command_seen_at = started;
+    let mut wrong_gpu = WrongGpuCheck::new(started, config.ticket.devices);
     while job.is_running_after(RENEWAL_INTERVAL) {
+        if let Some(warning) = wrong_gpu.run_if_due(&job, || config.connect()?.gpu_processes().ok()) {
+            config.notify(&warning);
+        }
         let (now, has_leader) = (clock::now(), config.leader.is_running());
         let idle = config.renew(now.since(started));
         if has_leader && config.kind == JobKind::Command {
             command_seen_at = now;
         } else if idle.is_some_and(|idle| idle.min(now.since(command_seen_at)) >= config.idle_timeout) {
-            // After a logout the terminal may belong to another session.
-            if has_leader {
-                let _ = config.announce_lapse();
-            }
+            config.announce_lapse();
             break;
         }
     }

@@ -7,3 +7,4 @@ pub mod host_watch;
 pub mod processes;
 pub mod supervisor;
 pub mod takeover;
+mod wrong_gpu;

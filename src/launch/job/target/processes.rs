@@ -37,6 +37,10 @@ impl Leader {
         Ok(Self { pid: stat.pid, started: stat.starttime })
     }
 
+    pub fn stderr_path(self) -> String {
+        format!("/proc/{}/fd/2", self.pid)
+    }
+
     pub fn is_running(self) -> bool {
         is_running(self.pid, self.started)
     }
@@ -73,7 +77,7 @@ impl JobProcesses {
         while clock::now() < deadline {
             if !is_running(self.watched.0, self.watched.1) {
                 // One pass can miss a process that forks and exits while the pass runs.
-                let Some(next) = self.find_member().or_else(|| self.find_member()) else { return false };
+                let Some(next) = self.members().next().or_else(|| self.members().next()) else { return false };
                 self.watched = (next.pid, next.starttime);
             }
             thread::sleep(self.poll_interval);
@@ -82,10 +86,12 @@ impl JobProcesses {
         true
     }
 
-    fn find_member(&self) -> Option<Stat> {
+    /// The processes that are in the leader's session or have the marker.
+    pub fn members(&self) -> impl Iterator<Item = Stat> {
         let Leader { pid, started: start_time } = self.leader;
-        running_processes()
-            .find(|stat| stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.marker)))
+        running_processes().filter(move |stat| {
+            stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.marker))
+        })
     }
 }
 
