@@ -1,7 +1,7 @@
 //! Selects the executable for a host: this one if it is compatible, or else a portable build (`packaging/build
 //! portable`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -10,9 +10,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::{env, fs};
 
+use sha2::{Digest, Sha256};
+
 use super::VERSION;
 use super::error::HostError;
-use super::host_profile::HostProfile;
+use super::host_profile::{HostProfile, is_older};
 use crate::cli::exit::{Exit, Failure};
 use crate::os::process::privileges;
 
@@ -31,6 +33,8 @@ pub(crate) struct Executables {
     required_glibc: Option<u32>,
     /// The portable builds that are both needed and available, by file name suffix.
     portable: BTreeMap<String, Arc<Vec<u8>>>,
+    /// The [`build_id`] of each of these executables.
+    builds: BTreeSet<String>,
 }
 
 impl Executables {
@@ -38,8 +42,9 @@ impl Executables {
     pub fn for_hosts<'a>(hosts: impl Iterator<Item = &'a HostProfile>) -> Result<Self, Failure> {
         let local = read_current_exe()?;
         let required_glibc = find_required_glibc(&local);
+        let (system, builds) = (local_platform()?, BTreeSet::from([build_id(&local)]));
         let mut executables =
-            Self { local: Arc::new(local), system: local_platform()?, required_glibc, portable: BTreeMap::new() };
+            Self { local: Arc::new(local), system, required_glibc, portable: BTreeMap::new(), builds };
         let dirs = portable_dirs();
         for suffix in hosts.filter(|host| !executables.runs_on(host)).filter_map(portable_suffix).collect::<Vec<_>>() {
             // The static build is a fallback for the glibc build.
@@ -50,7 +55,21 @@ impl Executables {
                 }
             }
         }
+        executables.builds.extend(executables.portable.values().map(|executable| build_id(executable)));
         Ok(executables)
+    }
+
+    /// Whether the executable on `host` is missing, older, or another build of this version that can be replaced.
+    ///
+    /// Any available build counts as current, because hosts that share a home directory may prefer different ones.
+    pub fn should_replace_on(&self, host: &HostProfile) -> bool {
+        match host.version.as_deref() {
+            Some(VERSION) => {
+                !host.build.as_ref().is_some_and(|build| self.builds.contains(build)) && self.select_for(host).is_ok()
+            }
+            Some(version) => is_older(version, VERSION),
+            None => true,
+        }
     }
 
     /// The executable that runs on `host`.
@@ -84,6 +103,11 @@ impl Executables {
                 .required_glibc
                 .is_none_or(|required_minor| host.glibc_minor.is_some_and(|host_minor| host_minor >= required_minor))
     }
+}
+
+/// Identifies an executable by its contents, because different builds can have the same version.
+pub(crate) fn build_id(executable: &[u8]) -> String {
+    Sha256::digest(executable).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The file name suffix of the portable build for `host`.
@@ -153,14 +177,40 @@ mod tests {
         HostProfile::from_reply(RemoteReply::parse(reply.as_bytes())).unwrap()
     }
 
-    /// Checks the selection, given an executable that needs glibc 2.34 and portable builds for x86_64.
+    /// An executable that needs glibc 2.34, and portable builds for x86_64. Each one's contents are its name.
+    fn executables() -> Executables {
+        let suffixes = ["x86_64-linux-gnu", "x86_64-linux-musl"];
+        Executables {
+            local: Arc::new(b"own".to_vec()),
+            system: "Linux x86_64".into(),
+            required_glibc: Some(34),
+            portable: suffixes.map(|suffix| (suffix.to_owned(), Arc::new(suffix.as_bytes().to_vec()))).into(),
+            builds: suffixes.iter().chain(&["own"]).map(|name| build_id(name.as_bytes())).collect(),
+        }
+    }
+
+    #[test]
+    fn replaces_older_versions_and_other_builds() {
+        for (system, version, contents, expected) in [
+            ("Linux x86_64", None, None, true),
+            ("Linux x86_64", Some("1.9.0"), None, true),
+            ("Linux x86_64", Some(VERSION), None, true),
+            ("Linux x86_64", Some(VERSION), Some("other"), true),
+            ("Linux x86_64", Some(VERSION), Some("own"), false),
+            ("Linux x86_64", Some(VERSION), Some("x86_64-linux-musl"), false),
+            ("Linux x86_64", Some("99.0.0"), Some("other"), false),
+            // Only a build that the user made on that platform runs there.
+            ("Linux riscv64", Some(VERSION), Some("other"), false),
+        ] {
+            let (version, build) = (version.map(str::to_owned), contents.map(|text: &str| build_id(text.as_bytes())));
+            let host = HostProfile { version, build, ..host(system, "glibc 2.36") };
+            assert_eq!(executables().should_replace_on(&host), expected, "{host:?}");
+        }
+    }
+
     #[track_caller]
     fn assert_selection(system: &str, libc: &str, expected: Result<&str, (&str, &str)>) {
-        let portable = ["x86_64-linux-gnu", "x86_64-linux-musl"];
-        let portable = portable.map(|suffix| (suffix.to_owned(), Arc::new(suffix.as_bytes().to_vec()))).into();
-        let local = Arc::new(b"own".to_vec());
-        let executables = Executables { local, system: "Linux x86_64".into(), required_glibc: Some(34), portable };
-        match (executables.select_for(&host(system, libc)), expected) {
+        match (executables().select_for(&host(system, libc)), expected) {
             (Ok(executable), Ok(expected)) => assert_eq!(String::from_utf8_lossy(&executable), expected),
             (Err(error), Err((message, hint))) => {
                 assert_eq!(error.message(), message);

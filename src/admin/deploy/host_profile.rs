@@ -25,6 +25,8 @@ pub(crate) struct HostProfile {
     pub home_marker: Option<String>,
     /// The version of the installed executable.
     pub version: Option<String>,
+    /// Its [`build_id`](super::executables::build_id), which agents before 2.1.0 do not report.
+    pub build: Option<String>,
     /// The deployed daemon, if it is running.
     pub daemon: Option<DeployedDaemon>,
     /// UDP ports in use.
@@ -48,6 +50,7 @@ impl HostProfile {
             data_dir: reply.get("folder")?.to_owned(),
             home_marker: reply.get("home").map(str::to_owned),
             version: reply.version().map(str::to_owned),
+            build: reply.get("build").map(str::to_owned),
             udp_ports: reply.values("udp").filter_map(udp::parse_socket).map(|socket| socket.port).collect(),
             tcp_ports: reply.values("tcp").filter_map(listeners::parse_listening_port).collect(),
             daemon: if let Some(AgentReply::Daemon(daemon)) = reply.answer { daemon } else { None },

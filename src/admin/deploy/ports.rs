@@ -111,6 +111,7 @@ mod tests {
 
     fn profile(uid: u32, udp: &[u16], tcp: &[u16]) -> HostProfile {
         HostProfile {
+            build: None,
             system: String::new(),
             glibc_minor: None,
             uid,
@@ -125,7 +126,7 @@ mod tests {
     }
 
     fn running_daemon(ports: Ports) -> DeployedDaemon {
-        DeployedDaemon { version: String::new(), ports, files: String::new(), saying: None }
+        DeployedDaemon { version: String::new(), ports, files: String::new(), saying: None, build: None }
     }
 
     fn chosen_ports(requested: RequestedPorts, existing: Option<Ports>, hosts: &[HostProfile]) -> Option<(u16, u16)> {

@@ -68,6 +68,8 @@ pub(crate) struct DeployedDaemon {
     pub files: String,
     /// Its status, or `None` if it does not respond.
     pub saying: Option<StatusSummary>,
+    /// The [`build_id`](super::executables::build_id) of the executable that it runs, if known.
+    pub build: Option<String>,
 }
 
 /// A host's advertised name and address.

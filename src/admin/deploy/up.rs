@@ -10,12 +10,12 @@ use super::executables::Executables;
 use super::fleet::{
     REQUEST_TIMEOUT, SshOptions, load_existing_network, report_failure, send_to_all, summarise_failures,
 };
-use super::host_profile::{HostProfile, is_older};
+use super::host_profile::HostProfile;
+use super::parallel;
 use super::ports::{Ports, RequestedPorts};
 use super::protocol::{AgentReply, AgentRequest, DaemonSpec, DeployedDaemon, NamedHost, StatusSummary};
 use super::remote::{RemoteRequest, SshTransport};
 use super::store::{DataDir, SavedNetwork};
-use super::{VERSION, parallel};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::{UNTRUSTED_LINE_MAX, excerpt};
@@ -73,7 +73,7 @@ type RunningHost = (SshHost, NamedHost);
 /// What to copy to a host in addition to the key and the seed list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Payload {
-    /// The executable, unless the installed one is recent enough.
+    /// The executable, unless the installed one is current.
     Executable,
     /// Nothing: a host with the same home directory has just received the executable.
     Nothing,
@@ -289,23 +289,20 @@ fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHos
 impl Plan<'_> {
     /// Whether the host already runs a responsive, up-to-date daemon with the desired configuration.
     fn is_up_to_date(&self, profile: &HostProfile) -> bool {
-        let Some(installed_version) = profile.version.as_deref().filter(|version| !is_older(version, VERSION)) else {
-            return false;
-        };
         let matches_plan = |daemon: &DeployedDaemon| {
             daemon.saying.is_some()
-                && daemon.version == installed_version
+                && Some(&daemon.version) == profile.version.as_ref()
+                && daemon.build == profile.build
                 && daemon.ports == self.ports
                 && daemon.files == self.files_fingerprint
         };
-        profile.daemon.as_ref().is_some_and(matches_plan)
+        !self.executables.should_replace_on(profile) && profile.daemon.as_ref().is_some_and(matches_plan)
     }
 
     fn start(&self, candidate: &StartingHost, payload: Payload) -> Result<StatusSummary, HostError> {
         let profile = &candidate.profile;
-        let installed_version = profile.version.as_deref().filter(|version| !is_older(version, VERSION));
         let request = self.request.clone();
-        let request = if installed_version.is_none() && payload == Payload::Executable {
+        let request = if payload == Payload::Executable && self.executables.should_replace_on(profile) {
             request.with_executable(self.executables.select_for(profile)?)
         } else {
             request

@@ -1,15 +1,24 @@
-//! Inspects the visible processes on this host: their owners, names and sockets.
+//! Inspects the visible processes on this host (their owners, names and sockets), and stops them.
 
 use std::fs;
 use std::io;
+use std::thread;
+use std::time::Duration;
 
 use nix::errno::Errno;
-use nix::sys::signal::kill;
+use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid, User};
 use procfs::process::{self as proc, FDTarget};
 
+use super::identity::ProcessIdentity;
+use crate::os::clock;
+
 /// Maximum processes scanned in a search, more than a busy login host has.
 const PROCESSES_MAX: usize = 20_000;
+
+/// How long a process may take to exit after SIGTERM, and how often that is checked.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +79,26 @@ pub fn is_alive(pid: u32) -> bool {
     let exists = kill(Pid::from_raw(pid.cast_signed()), None) != Err(Errno::ESRCH);
     // Unlike `stat`, `status` does not block while the process is stuck in exec.
     exists && !fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains("\nState:\tZ"))
+}
+
+/// Sends SIGTERM to process `pid` and waits until it has exited. SIGCONT lets a suspended process handle the signal.
+pub fn terminate(pid: u32) -> io::Result<()> {
+    let Some(process) = ProcessIdentity::of(pid) else { return Ok(()) };
+    for signal in [Signal::SIGTERM, Signal::SIGCONT] {
+        match kill(Pid::from_raw(pid.cast_signed()), signal) {
+            Ok(()) | Err(Errno::ESRCH) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+    }
+    let start = clock::now();
+    while process.is_running() {
+        if clock::now().since(start) > EXIT_TIMEOUT {
+            let message = format!("process {pid} did not exit within {} s of SIGTERM", EXIT_TIMEOUT.as_secs());
+            return Err(io::Error::new(io::ErrorKind::TimedOut, message));
+        }
+        thread::sleep(EXIT_POLL_INTERVAL);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

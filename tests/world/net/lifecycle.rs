@@ -138,6 +138,31 @@ fn check_replaced(homes: Homes) {
 }
 
 #[test]
+fn up_replaces_other_build_of_same_version() {
+    for homes in [Homes::Separate, Homes::Shared] {
+        let Some(lab) = SshLab::new(2, homes) else { return };
+        let daemons = || [1, 2].map(|host| lab.daemons(host, "ada"));
+        let key = || lab.stdout_on(2, &format!("cat {NET_DIR}/peermon/gossip.key"));
+        lab.stdout_as("ada", "mkdir ~/other && cp /mnt/peermon ~/other && echo >>~/other/peermon");
+        lab.stdout_as("ada", "~/other/peermon net up node1 node2");
+        let (original, original_key) = (daemons(), key());
+        lab.stdout_as("ada", "peermon net up");
+        let upgraded = daemons();
+        for (host, pids) in (1..).zip(&upgraded) {
+            assert!(pids.len() == 1 && *pids != original[host - 1], "{original:?} {upgraded:?}");
+            let compare = format!("cmp /mnt/peermon {NET_DIR}/bin/peermon && cmp /mnt/peermon /proc/{}/exe", pids[0]);
+            lab.stdout_on(host, &compare);
+        }
+        lab.stdout_as("ada", "peermon net up");
+        assert_eq!((daemons(), key()), (upgraded, original_key));
+
+        // The executable is also replaced if no daemon is running.
+        lab.stdout_as("ada", "peermon net down && ~/other/peermon net up");
+        lab.stdout_on(2, &format!("! cmp /mnt/peermon {NET_DIR}/bin/peermon"));
+    }
+}
+
+#[test]
 fn status_and_logs_report_each_hosts_state() {
     let Some(lab) = SshLab::new(3, Homes::Separate) else { return };
     let without_network = lab.run_as("ada", "peermon net status");

@@ -80,7 +80,8 @@ impl HostDirs {
             .sockets(client_port)
             .find_map(|socket| fetch_status(&DaemonSelector::At(DaemonLocation::Socket(socket))).ok())?;
         let ports = Ports { gossip: status.port.try_into().ok()?, client: client_port };
-        let daemon = DeployedDaemon { version: status.software.into(), ports, files: String::new(), saying: None };
+        let daemon =
+            DeployedDaemon { version: status.software.into(), ports, files: String::new(), saying: None, build: None };
         DaemonRecord::from_pid(status.pid, daemon).filter(|_| self.runs_deployed_executable(status.pid))
     }
 

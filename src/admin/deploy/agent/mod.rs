@@ -9,6 +9,7 @@ mod start;
 
 use std::fmt;
 use std::io;
+use std::process;
 use std::time::Duration;
 
 use super::protocol::{AgentReply, AgentRequest, DeployedDaemon};
@@ -16,7 +17,7 @@ use super::remote::REPLY_PREFIX;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use host_dirs::HostDirs;
-use record::DaemonRecord;
+use record::{DaemonRecord, build_of_process};
 
 /// An error kind, from which the caller chooses a hint, and a message.
 #[derive(Debug)]
@@ -35,6 +36,12 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
     let request = request.ok_or_else(|| {
         Failure::new(Exit::Usage, "invalid agent request", "this command is internal; use peermon net up")
     })?;
+    // This is a separate line because the reply to `Look` has no room for it if no daemon runs.
+    if matches!(request, AgentRequest::Look { .. })
+        && let Some(build) = build_of_process(process::id())
+    {
+        console.print(&format!("\n{REPLY_PREFIX}build {build}\n"))?;
+    }
     let response = HostDirs::for_current_user()
         .and_then(|host_dirs| handle_request(&host_dirs, request))
         .unwrap_or_else(|AgentError(kind, message)| AgentReply::Failed {
@@ -50,8 +57,9 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
 fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentReply, AgentError> {
     Ok(match request {
         AgentRequest::Look { client_port } => {
-            AgentReply::Daemon(host_dirs.running_daemon(client_port).map(|DaemonRecord { daemon, .. }| {
-                DeployedDaemon { saying: host_dirs.query_status(daemon.ports.client).ok().map(Into::into), ..daemon }
+            AgentReply::Daemon(host_dirs.running_daemon(client_port).map(|DaemonRecord { daemon, process, .. }| {
+                let status = host_dirs.query_status(daemon.ports.client).ok().map(Into::into);
+                DeployedDaemon { saying: status, build: build_of_process(process.pid), ..daemon }
             }))
         }
         AgentRequest::Start(spec) => AgentReply::Up(start::start(host_dirs, spec)?),

@@ -1,20 +1,22 @@
 //! Identifies the daemon by process ID and start time, so that a reused ID is never mistaken for it.
 
 use std::fmt;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::fs;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::AgentError;
+use crate::admin::deploy::executables::build_id;
 use crate::admin::deploy::ports::Ports;
 use crate::admin::deploy::protocol::DeployedDaemon;
 use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
+use crate::os::process::processes;
 
-/// Shutdown timeout and polling interval.
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The build of the executable that process `pid` runs, even if its file has been replaced.
+pub(super) fn build_of_process(pid: u32) -> Option<String> {
+    fs::read(format!("/proc/{pid}/exe")).ok().map(|executable| build_id(&executable))
+}
 
 /// A deployed daemon, stored as one line in the file `net` next to its socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +37,8 @@ impl DaemonRecord {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [pid, start_time, pid_namespace, version, gossip, client, ref files @ ..] = fields[..] else { return None };
         let ports = Ports { gossip: gossip.parse().ok()?, client: client.parse().ok()? };
-        let daemon = DeployedDaemon { version: version.to_owned(), ports, files: files.concat(), saying: None };
+        let daemon =
+            DeployedDaemon { version: version.to_owned(), ports, files: files.concat(), saying: None, build: None };
         let process = ProcessIdentity { pid: pid.parse().ok()?, start_time: start_time.parse().ok()? };
         Some(Self { process, pid_namespace: pid_namespace.to_owned(), daemon })
     }
@@ -48,20 +51,9 @@ impl DaemonRecord {
         let _ = i32::try_from(self.process.pid).map(|pid| kill(Pid::from_raw(pid), signal));
     }
 
-    /// Stops the daemon gracefully. SIGCONT lets a suspended process handle the SIGTERM.
+    /// Stops the daemon gracefully.
     pub fn stop(&self) -> Result<(), AgentError> {
-        self.signal(Signal::SIGTERM);
-        self.signal(Signal::SIGCONT);
-        let start = Instant::now();
-        while self.is_alive() {
-            if start.elapsed() > STOP_TIMEOUT {
-                let message =
-                    format!("process {} did not exit within {} s of SIGTERM", self.process.pid, STOP_TIMEOUT.as_secs());
-                return Err(AgentError::new("end", message));
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+        processes::terminate(self.process.pid).map_err(|error| AgentError::new("end", error))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::process::{self, Command};
 use std::thread;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 
 use super::AgentError;
 use super::host_dirs::{HostDirs, write_if_changed};
-use super::record::DaemonRecord;
+use super::record::{DaemonRecord, build_of_process};
 use crate::admin::deploy::VERSION;
 use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
 use crate::os::logind::LogoutPolicy;
@@ -25,10 +25,14 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
     fs::set_permissions(host_dirs.data_dir.key_file(), Permissions::from_mode(0o600))
         .map_err(|error| AgentError::new("write", error))?;
     let port = desired.ports.client;
+    let build = build_of_process(process::id());
     let desired =
-        DeployedDaemon { version: VERSION.to_owned(), ports: desired.ports, files: desired.files, saying: None };
-    let matches_desired =
-        |DaemonRecord { daemon, .. }: &DaemonRecord| daemon.version == desired.version && daemon.ports == desired.ports;
+        DeployedDaemon { version: VERSION.to_owned(), ports: desired.ports, files: desired.files, saying: None, build };
+    let matches_desired = |DaemonRecord { daemon, process, .. }: &DaemonRecord| {
+        daemon.version == desired.version
+            && daemon.ports == desired.ports
+            && build_of_process(process.pid) == desired.build
+    };
     match host_dirs.running_daemon(Some(port)) {
         Some(record) if matches_desired(&record) => {
             if record.daemon.files != desired.files {
