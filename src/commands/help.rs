@@ -12,7 +12,7 @@ const GROUPS: [(&str, &[&str]); 3] = [
 const ADMINISTRATION: &str = "Administration";
 
 const EXAMPLES: &[(&str, &str)] = &[
-    ("peermon daemon --user --detach", "Start a daemon without root"),
+    ("peermon top", "Watch the load of all hosts"),
     ("peermon query -n 3 --mem-free 8G", "List the best three hosts with 8 GiB of free memory"),
     ("peermon ssh", "Log in to the best host"),
     ("peermon run --gpu 1 -- python train.py", "Run a job on the next free GPU"),

@@ -83,7 +83,7 @@ pub fn main() -> ExitCode {
 
 fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
     match command {
-        Command::Daemon(args) => daemon::run(&args),
+        Command::Daemon(args) => daemon::run(&args, console),
         Command::Query(args) => query::run(*args, console),
         Command::Status(args) => status::run(&args, console),
         Command::Top(args) => top::run(&args, console),

@@ -169,6 +169,22 @@ fn drain_keeps_its_age_expiry_and_text() {
 }
 
 #[test]
+fn stop_ends_only_the_selected_private_daemon() {
+    let mut host = Host::new();
+    host.restart();
+    let stop = |host: &Host, args: &str| Outcome::from(host.command(args).output().unwrap());
+    assert_eq!(stop(&host, "daemon --stop -l 9").code, Some(2), "--user is required");
+    let other = stop(&host, "daemon --user --stop -l 8");
+    assert!(other.code == Some(0) && other.stderr.contains("no private daemon with client port 8"), "{other:?}");
+    assert_eq!(host.run("query --health").code, Some(0));
+    host.signal(Signal::SIGSTOP);
+    let stopped = stop(&host, "daemon --user --stop -l 9");
+    assert!(stopped.code == Some(0) && stopped.stderr.contains("stopped"), "{stopped:?}");
+    assert!(host.daemon.take().unwrap().wait().unwrap().success());
+    assert!(stop(&host, "daemon --user --stop -l 9").stderr.contains("no private daemon"));
+}
+
+#[test]
 fn damaged_history_is_set_aside() {
     let mut host = Host::new();
     fs::write(host.state_file("history.unreadable.1"), "earlier").unwrap();

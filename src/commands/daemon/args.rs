@@ -12,6 +12,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("peermon daemon", "Run the system daemon, configured in /etc/peermon (as root)"),
     ("peermon daemon -p 1288 -c", "Collect data without accepting work, for example on a DNS server"),
     ("peermon daemon --user --detach", "Run a private network in the background"),
+    ("peermon daemon --user --stop", "Stop it again"),
     ("peermon daemon --check && systemctl restart peermon", "Restart only if the configuration is valid"),
 ];
 
@@ -74,6 +75,9 @@ pub struct DaemonArgs {
     /// Start in the background and return when the daemon is ready
     #[arg(long)]
     pub detach: bool,
+    /// Stop your private daemon on this host; requires --user
+    #[arg(long, requires = "user", conflicts_with_all = ["detach", "check"])]
+    pub stop: bool,
     /// Check the configuration and exit
     #[arg(long, conflicts_with = "detach")]
     pub check: bool,

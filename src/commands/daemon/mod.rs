@@ -2,6 +2,7 @@
 
 pub mod args;
 mod detach;
+mod stop;
 
 use std::env;
 use std::io;
@@ -11,6 +12,7 @@ use std::thread;
 use nix::sys::signal::{Signal, raise};
 
 use super::args::Command;
+use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::{Client, FileSettings, Gossip, Host};
@@ -23,7 +25,7 @@ use crate::os::{journal, shell};
 use args::DaemonArgs;
 
 /// Runs until TERM or INT.
-pub(super) fn run(args: &DaemonArgs) -> Result<Exit, Failure> {
+pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure> {
     let source = DaemonConfigSources {
         flags: settings_from_args(args),
         realm: if args.user { DaemonScope::User } else { DaemonScope::System },
@@ -32,6 +34,9 @@ pub(super) fn run(args: &DaemonArgs) -> Result<Exit, Failure> {
     let settings = source.read().map_err(settings_failure)?;
     if args.check {
         return daemon::check(&settings).map(|()| Exit::Success).map_err(start_failure);
+    }
+    if args.stop {
+        return stop::run(&source.environment, settings.client_port, console);
     }
     if args.detach {
         return detach::run(&source, settings.client_port);
@@ -52,7 +57,7 @@ pub(super) fn run(args: &DaemonArgs) -> Result<Exit, Failure> {
 /// The record of failed starts, if `command` runs a daemon under a service manager.
 pub(super) fn failed_starts(command: &Command) -> Option<FailedStarts> {
     match command {
-        Command::Daemon(args) if !args.check && !args.detach => FailedStarts::from_env(),
+        Command::Daemon(args) if !args.check && !args.detach && !args.stop => FailedStarts::from_env(),
         _ => None,
     }
 }
