@@ -85,7 +85,7 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     let host_args: Vec<String> = hosts.iter().map(SshHost::host).collect();
     let mut names = table.map(short_names).unwrap_or_default();
     names.extend(host_args.iter().map(String::as_str));
-    if is_host_list(reason, &names) {
+    if is_host_list(reason, &names) || is_misspelt_host(reason, &names) {
         if let (Some(table), Ok(listed)) = (table, parse(&[reason.to_owned()])) {
             check_known(&listed, table, None).map_err(|failure| Failure {
                 message: format!("{} (if this is the reason, use --reason)", failure.message),
@@ -128,10 +128,20 @@ fn is_host_list(text: &str, names: &[&str]) -> bool {
         || entries.iter().any(|entry| resembles_host(entry, names))
 }
 
+/// Whether `text` is a single word that is close to one of `names`.
+fn is_misspelt_host(text: &str, names: &[&str]) -> bool {
+    !text.contains(char::is_whitespace) && closest_match(short_name(text), names).is_some()
+}
+
+/// `word` without `USER@` and the domain.
+fn short_name(word: &str) -> &str {
+    word.rsplit('@').next().and_then(|host| host.split('.').next()).unwrap_or(word)
+}
+
 /// Whether `word` is an address, one of `names`, or one of them with another number or a typo.
 fn resembles_host(word: &str, names: &[&str]) -> bool {
     let host = word.rsplit('@').next().unwrap_or(word);
-    let short = host.split('.').next().unwrap_or(host);
+    let short = short_name(word);
     let stem = |name: &str| name.replace(is_digit, "").trim_end_matches('-').to_ascii_lowercase();
     let is_similar = || closest_match(short, names).is_some() || names.iter().any(|name| stem(name) == stem(short));
     host.parse::<IpAddr>().is_ok()
