@@ -31,7 +31,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let query = HostQuery::with_defaults(&args.client, console)?;
     let access = Access::new(allowed_networks(args)?, &args.name);
-    let rooms = args.seats.as_deref().map(read_seats).transpose()?.unwrap_or_default();
+    let rooms = args.seats.as_deref().map(|path| read_seats(path, console)).transpose()?.unwrap_or_default();
     let http = bind(&args.listen, "--listen", args)?;
     let agent =
         args.haproxy_agent.map(|address| bind(&ListenAddress::Tcp(address), "--haproxy-agent", args)).transpose()?;
@@ -64,11 +64,13 @@ fn bind(address: &ListenAddress, option: &str, args: &ServeArgs) -> Result<Liste
     })
 }
 
-fn read_seats(path: &Path) -> Result<Vec<Room>, Failure> {
-    let rooms = text_file::read(path).map_err(|error| error.to_string()).and_then(|text| seats::parse(&text));
-    rooms.map_err(|error| {
+fn read_seats(path: &Path, console: &Console) -> Result<Vec<Room>, Failure> {
+    let plan = text_file::read(path).map_err(|error| error.to_string()).and_then(|text| seats::parse(&text));
+    let plan = plan.map_err(|error| {
         Failure::new(Exit::Usage, format_args!("cannot read the seat plan {}: {error}", path.display()), "")
-    })
+    })?;
+    plan.warnings.iter().for_each(|warning| console.warn(format_args!("{}: {warning}", path.display())));
+    Ok(plan.rooms)
 }
 
 /// Only warns, because the daemon and the hosts of the plan may start later.

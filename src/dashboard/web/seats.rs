@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::model::HostView;
-use crate::model::parse::hostlist;
+use crate::model::parse::{excerpt, hostlist};
 
 /// Enough for the largest supported cluster and its aisles.
 const SEATS_MAX: usize = 4 * hostlist::HOSTS_MAX;
@@ -19,15 +19,31 @@ pub(crate) struct Room {
 /// What spreadsheets put between cells.
 const SEPARATORS: [char; 3] = ['\t', ',', ';'];
 
-/// Parses a plan. `# NAME` starts a room, and every other line is a row of host names or ranges.
-pub(crate) fn parse(text: &str) -> Result<Vec<Room>, String> {
+/// A parsed plan.
+#[derive(Debug, Default)]
+pub(crate) struct SeatPlan {
+    pub rooms: Vec<Room>,
+    /// Headings that were ignored because their room already had a name.
+    pub warnings: Vec<String>,
+}
+
+/// Parses a plan. `# NAME` starts a room, and every other line is a row of host names or ranges. Of several headings
+/// with no row between them, the first names the room.
+pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
+    let mut warnings = Vec::new();
     let is_padding = |char: char| char.is_whitespace() || char == '"' || SEPARATORS.contains(&char);
     let (mut rooms, mut room, mut seat_count) = (Vec::new(), Room::default(), 0);
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim_end_matches(is_padding);
         if let Some(name) = line.trim_start_matches(is_padding).strip_prefix('#') {
-            rooms.push(room);
-            room = Room { name: name.trim().to_owned(), rows: Vec::new() };
+            let name = name.trim();
+            if !room.rows.is_empty() || room.name.is_empty() {
+                rooms.push(room);
+                room = Room { name: name.to_owned(), rows: Vec::new() };
+            } else if !name.is_empty() {
+                let room = excerpt(&room.name);
+                warnings.push(format!("line {number}: ignored '{}'; the room is named '{room}'", excerpt(name)));
+            }
         } else if !line.is_empty() {
             let row = parse_row(line, SEATS_MAX - seat_count).map_err(|error| format!("line {number}: {error}"))?;
             seat_count += row.len();
@@ -36,7 +52,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Room>, String> {
     }
     rooms.push(room);
     rooms.retain(|room| !room.rows.is_empty());
-    Ok(rooms)
+    Ok(SeatPlan { rooms, warnings })
 }
 
 /// An empty cell or `-` is an empty place.
@@ -79,8 +95,19 @@ mod tests {
             "# B12, east;;;;\n;;;;\n;n1;n3;;n4;",
             "\"# B12, east\",,,\n\"\",\"n1\", n3,,\"n4\"",
         ] {
-            assert_eq!(json!(parse(text).unwrap()), expected, "{text}");
+            assert_eq!(json!(parse(text).unwrap().rooms), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn first_heading_names_the_room() {
+        let plan = parse("#\n# B12\n# Exported: today\n#\n\n# Source: wiki\nn1\n# B13\nn2").unwrap();
+        assert_eq!(
+            json!(plan.rooms),
+            json!([{ "name": "B12", "rows": [["n1"]] }, { "name": "B13", "rows": [["n2"]] }])
+        );
+        assert_eq!(plan.warnings.len(), 2);
+        assert_eq!(plan.warnings[1], "line 6: ignored 'Source: wiki'; the room is named 'B12'");
     }
 
     #[test]
