@@ -112,10 +112,16 @@ fn find_table<'a>(document: &'a DocumentMut, tables: &[impl AsRef<str>]) -> Opti
 
 /// Returns `text` with setting `name` replaced or added to its table. Fails if a daemon would reject the result.
 pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Result<String, FileWarning> {
-    let document = parse(path, text)?;
+    let mut document = parse(path, text)?;
+    // In a file without settings, toml_edit would keep the comments below the new one.
+    let mut heading = String::new();
+    if document.is_empty() && !text.trim().is_empty() {
+        heading = format!("{}\n\n", text.trim_end());
+        document = DocumentMut::new();
+    }
     let mut first_error = None;
     for value in candidate_values(values) {
-        let text = render_with_value(document.clone(), name, value);
+        let text = format!("{heading}{}", render_with_value(document.clone(), name, value));
         match FileSettings::parse(path, &text) {
             Ok((settings, unknown_keys)) => {
                 // A doubtful value is tolerated in an existing file, but is never written to one.
@@ -212,6 +218,12 @@ mod tests {
         let dotted = "[sense]\npaths.data = \"/data\"\n";
         check_set(dotted, "sense.paths.tmp2", &["/t"], &format!("{dotted}paths.tmp2 = \"/t\"\n"));
         check_set("sense = {}\n", "sense.checks.gpu", &["drain"], "sense = { checks = { gpu = \"drain\" } }\n");
+    }
+
+    #[test]
+    fn heading_comment_stays_on_the_first_line() {
+        check_set("# ours\n", "gossip.port", &["1288"], "# ours\n\n[gossip]\nport = 1288\n");
+        check_set("# ours", "log", &["info"], "# ours\n\nlog = \"info\"\n");
     }
 
     #[test]

@@ -22,12 +22,12 @@ fn first_install_creates_private_key_and_keeps_it() {
     let path = sandbox.home.path().join(".config/peermon/gossip.key");
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
     assert_eq!(sandbox.run("daemon --user --check").code, Some(0));
-    for options in ["", "--upgrade", "-- node1"] {
+    for options in ["", "--upgrade", "-- localhost"] {
         assert_eq!(setup_network(&sandbox, options), silent_success, "{options}");
         assert_eq!(read_config_file(&sandbox, "gossip.key").as_ref(), Some(&key), "{options}");
     }
     assert!(
-        read_config_file(&sandbox, "machines.txt").unwrap().ends_with("\nnode1\n"),
+        read_config_file(&sandbox, "machines.txt").unwrap().ends_with("\nlocalhost\n"),
         "a host with a key needs no invitation code"
     );
     let message = "--open: this host already has a key";
@@ -38,7 +38,7 @@ fn first_install_creates_private_key_and_keeps_it() {
 #[test]
 fn joining_without_key_or_code_suggests_invite() {
     let sandbox = Sandbox::new();
-    let outcome = setup_network(&sandbox, "-- node1");
+    let outcome = setup_network(&sandbox, "-- localhost");
     assert_eq!(outcome.code, Some(2), "{outcome:?}");
     for part in ["install.sh: no code was entered\n", "hint: run peermon invite", "--open"] {
         assert!(outcome.stderr.contains(part), "{part}: {outcome:?}");
@@ -50,13 +50,13 @@ fn joining_without_key_or_code_suggests_invite() {
 fn open_network_warns_and_accepts_only_local_subnets() {
     let sandbox = Sandbox::new();
     let warning = "install.sh: this network is open: anyone on this host's local networks can join it, read metrics and forge them\n";
-    for options in ["--open -- node1", "", "--upgrade"] {
+    for options in ["--open -- localhost", "", "--upgrade"] {
         let outcome = setup_network(&sandbox, options);
         assert_eq!((outcome.stderr.as_str(), outcome.code), (warning, Some(0)), "{options}");
         assert_eq!(read_config_file(&sandbox, "gossip.key"), None, "{options}");
     }
     assert_eq!(read_config_file(&sandbox, "valid_ips.txt").as_deref(), Some("interfaces\n"));
-    assert!(read_config_file(&sandbox, "machines.txt").unwrap().ends_with("\nnode1\n"));
+    assert!(read_config_file(&sandbox, "machines.txt").unwrap().ends_with("\nlocalhost\n"));
     assert_eq!(sandbox.run("daemon --user --check").code, Some(0));
     // An existing allowlist is kept.
     let sandbox = Sandbox::new().with_settings("# mine\n");

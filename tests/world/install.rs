@@ -267,12 +267,21 @@ fn open_install_accepts_only_current_local_subnets() {
 }
 
 #[test]
-fn unresolvable_seed_is_reported() {
+fn unresolvable_seed_fails_and_is_not_saved() {
     let Some(machine) = Machine::new("ada") else { return };
-    let outcome = machine
-        .install_with("PEERMON_BINARY=/mnt/peermon", "--user --open --join=nosuch.invalid:1299 --join 127.0.0.1");
-    assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    check_contains(&outcome.stderr, &["\nhint: cannot resolve nosuch.invalid", "machines.txt"]);
+    let check_refused = |options: &str| {
+        let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", options);
+        assert_eq!(outcome.code, Some(2), "{outcome:?}");
+        check_contains(&outcome.stderr, &["cannot resolve nosuch.invalid", "\nhint: check the spelling"]);
+    };
+    check_refused("--user --open --join 127.0.0.1 --join=nosuch.invalid:1299");
+    assert!(!machine.home_path(".config/peermon").exists() && machine.daemons().is_empty());
+    machine.install("--user");
+    let read = |name: &str| fs::read_to_string(machine.home_path(&format!(".config/peermon/{name}"))).unwrap();
+    assert!(read("peermon.toml").starts_with("# Settings"));
+    let before = (read("machines.txt"), machine.daemons());
+    check_refused("--user --join nosuch.invalid");
+    assert_eq!((read("machines.txt"), machine.daemons()), before);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::env;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -26,7 +26,6 @@ use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, DaemonSelector, HostTable};
 use crate::config::client::ClientLayer;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
-use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings};
 use crate::os::fs::atomic_file;
@@ -168,7 +167,7 @@ fn print_next_steps(realm: DaemonScope, seeds: &[String], console: &Console) -> 
     let mut latest_table = fetch_table();
     while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
         if started.elapsed() > PEER_DISCOVERY_TIMEOUT {
-            console.print_stderr(&no_response_message(seeds, settings.port, settings.seeds.path()));
+            console.print_stderr(&no_response_message(seeds, settings.port));
             break;
         }
         thread::sleep(POLL_INTERVAL);
@@ -191,22 +190,13 @@ fn print_next_steps(realm: DaemonScope, seeds: &[String], console: &Console) -> 
     Ok(Exit::Success)
 }
 
-fn no_response_message(seeds: &[String], port: Port, seeds_path: &Path) -> String {
-    let unresolved_name = |seed: &String| match HostAddress::parse(seed, Port::GOSSIP) {
-        Ok(HostAddress::Name(name, port)) if (name.as_str(), port).to_socket_addrs().is_err() => Some(name),
-        _ => None,
-    };
-    let hint = match seeds.iter().find_map(unresolved_name) {
-        Some(name) => {
-            format!("cannot resolve {name}; if it is misspelt, correct it in {}", shell::quote_path(seeds_path))
-        }
-        None => format!(
-            "check that its daemon is running with the same key (see peermon join) and that firewalls allow UDP \
-             ports {port} and {}",
-            port.next_port()
-        ),
-    };
-    format!("no response yet from {}; the daemon will keep trying\nhint: {hint}\n", seeds.join(" "))
+fn no_response_message(seeds: &[String], port: Port) -> String {
+    format!(
+        "no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running with the same key \
+         (see peermon join) and that firewalls allow UDP ports {port} and {}\n",
+        seeds.join(" "),
+        port.next_port()
+    )
 }
 
 /// The advertised address, bracketed if IPv6, or the host name if that address is loopback.

@@ -1,6 +1,7 @@
 //! Configures an installation's network: with a new key, a copied key, a key fetched by invitation, or no key.
 
 use std::fs::{self, Permissions};
+use std::net::ToSocketAddrs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
@@ -14,6 +15,8 @@ use crate::commands::keygen;
 use crate::commands::settings::args::SettingsFileArgs;
 use crate::commands::settings::{SettingsFile, write_failure};
 use crate::config::paths::DaemonScope;
+use crate::config::seeds::HostAddress;
+use crate::config::values::Port;
 use crate::config::{AllowedFiles, valid_ips};
 use crate::model::INTERFACES;
 use crate::os::fs::{atomic_file, text_file};
@@ -46,6 +49,10 @@ fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_open: bool) -> KeySou
 
 /// Writes the key and seed hosts before the daemon starts.
 pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, Failure> {
+    // An image runs on another network, with other names.
+    if !args.image {
+        args.joins.iter().try_for_each(|seed| check_resolves(seed))?;
+    }
     if args.user {
         create_private_files()?;
     }
@@ -87,6 +94,16 @@ pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, F
         console.info(format_args!("this network is open: {}", target.describe_open_access()));
     }
     Ok(Exit::Success)
+}
+
+/// Fails if `seed` is a name that does not resolve, so that a typo is not saved.
+fn check_resolves(seed: &str) -> Result<(), Failure> {
+    let Ok(HostAddress::Name(name, port)) = HostAddress::parse(seed, Port::GOSSIP) else { return Ok(()) };
+    (name.as_str(), port).to_socket_addrs().map(drop).map_err(|error| {
+        let hint = "check the spelling, or give the host's IP address; a host that is not in DNS yet can be added to \
+                    machines.txt later";
+        Failure::new(Exit::Usage, format_args!("--join: cannot resolve {name} ({error})"), hint)
+    })
 }
 
 fn read_failure(path: &Path, error: &std::io::Error) -> Failure {
