@@ -51,12 +51,24 @@ fn libfuzzer_has_same_targets() {
     let names: BTreeSet<String> = TARGETS.iter().map(|target| target.name.to_owned()).collect();
     assert_eq!(stems("fuzz_targets", ".rs"), names);
     assert_eq!(stems("corpus", ""), names);
-    let (manifest, readme) = ["Cargo.toml", "README.md"].map(|file| fs::read_to_string(dir.join(file)).unwrap()).into();
+    let (manifest, readme) =
+        [".libfuzzer/Cargo.toml", "README.md"].map(|file| fs::read_to_string(dir.join(file)).unwrap()).into();
     for name in names {
-        assert!(manifest.contains(&format!("path = \"fuzz_targets/{name}.rs\"")), "{name} is not in Cargo.toml");
+        assert!(manifest.contains(&format!("path = \"../fuzz_targets/{name}.rs\"")), "{name} is not in Cargo.toml");
         assert!(readme.contains(&format!("| `{name}` |")), "{name} is not in README.md");
         let source = fs::read_to_string(dir.join(format!("fuzz_targets/{name}.rs"))).unwrap();
         assert!(source.contains(&format!("peermon_fuzz::{name}(")), "{source}");
+    }
+}
+
+/// `cargo install --git` searches every directory that is not hidden, and fails if two packages have binaries.
+#[test]
+fn cargo_install_finds_only_one_package() {
+    let root = glob::Pattern::escape(env!("CARGO_MANIFEST_DIR"));
+    let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
+    for dir in ["benches", "examples", "packaging", "src", "tests"] {
+        let manifests: Vec<_> = glob::glob_with(&format!("{root}/{dir}/**/Cargo.toml"), options).unwrap().collect();
+        assert!(manifests.is_empty(), "{manifests:?}");
     }
 }
 
