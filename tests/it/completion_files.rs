@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use clap::{Arg, Command, ValueHint};
+use clap::{Arg, ArgAction, Command, ValueHint};
 use clap_complete::{Shell, generate};
 use peermon::commands::invocation::Program;
+use peermon::config::edit::SettingName;
 
 /// The values to complete for an option or a positional argument.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,15 +21,20 @@ enum ValueKind {
     SshHosts,
     /// A network interface.
     Interfaces,
-    /// The start of an expression: a field, or a label of any host.
-    FieldNames,
-    /// A pool defined in the settings.
-    Pools,
+    /// What `peermon query --words KIND` prints.
+    Words(&'static str),
+    /// `[USER]@POOL`
+    LoginTarget,
+    /// A program and its arguments.
+    Command,
     /// A file or directory.
     Files,
     /// No completion is available.
     Unknown,
 }
+
+/// The kinds of `peermon query --words`.
+const WORD_KINDS: [&str; 4] = ["where", "pool", "label", "gpu"];
 
 /// The values of `--log`.
 const LOG_LEVELS: [&str; 4] = ["error", "warn", "info", "debug"];
@@ -43,8 +49,18 @@ fn value_kind(arg: &Arg) -> ValueKind {
         _ if has_value_name("LEVEL") => ValueKind::Choices(LOG_LEVELS.map(str::to_owned).to_vec()),
         "exclude" => ValueKind::Hosts,
         "interface" => ValueKind::Interfaces,
-        "filters" | "check" | "check_limit" => ValueKind::FieldNames,
-        "pool" => ValueKind::Pools,
+        "filter" | "filters" | "check" | "check_limit" | "sort" => ValueKind::Words("where"),
+        "pool" => ValueKind::Words("pool"),
+        "group" if has_value_name("LABEL") => ValueKind::Words("label"),
+        "gpu" => ValueKind::Words("gpu"),
+        "name" if has_value_name("KEY") => {
+            ValueKind::Choices(SettingName::all().map(|name| name.to_string()).collect())
+        }
+        _ if arg.is_last_set() || arg.is_trailing_var_arg_set() => ValueKind::Command,
+        _ if has_value_name("[USER]@[POOL]") => ValueKind::LoginTarget,
+        _ if arg.get_value_names().is_some_and(|names| matches!(names[0].as_str(), "HOST" | "HOSTS")) => {
+            ValueKind::Hosts
+        }
         _ if has_value_name("[USER@]HOST") => ValueKind::SshHosts,
         _ if has_value_name("FILE") || has_value_name("PATH") || has_value_name("DIR") || has_value_name("FOLDER") => {
             ValueKind::Files
@@ -88,8 +104,9 @@ fn bash_script(name: &str, command: &Command) -> String {
             ValueKind::Hosts => "values=$(@F@_hosts \"${daemon[@]}\")".to_owned(),
             ValueKind::SshHosts => "values=$(@F@_ssh_hosts) at=@".to_owned(),
             ValueKind::Interfaces => "values=$(ls /sys/class/net)".to_owned(),
-            ValueKind::FieldNames => "values=$(@F@_run query --words where \"${daemon[@]}\")".to_owned(),
-            ValueKind::Pools => "values=$(@F@_run query --words pool)".to_owned(),
+            ValueKind::Words(kind) => format!("values=$(@F@_run query --words {kind} \"${{daemon[@]}}\")"),
+            ValueKind::LoginTarget => "[[ $word != *@* ]] || values=$(@F@_run query --words pool) at=@".to_owned(),
+            ValueKind::Command => "programs=yes".to_owned(),
             ValueKind::Files => "files=yes".to_owned(),
             ValueKind::Unknown => continue,
         };
@@ -118,9 +135,18 @@ fn collect_bash_cases(
         let mut names: Vec<String> = shorts.iter().map(|short| format!("-{short}")).collect();
         names.extend(longs.iter().map(|long| format!("--{long}")));
         if takes_value(arg) {
-            let patterns =
-                if names.is_empty() && !arg.is_last_set() { vec!["ARGUMENT".to_owned()] } else { names.clone() };
-            let patterns = patterns.iter().map(|pattern| format!("'{path} {pattern}'"));
+            let mut patterns: Vec<String> = names.iter().map(|name| format!("'{path} {name}'")).collect();
+            if let Some(index) = arg.get_index().filter(|_| !arg.is_last_set()) {
+                let is_repeated = matches!(arg.get_action(), ArgAction::Append);
+                patterns.push(if is_repeated {
+                    format!("'{path} ARGUMENT'*")
+                } else {
+                    format!("'{path} ARGUMENT{index}'")
+                });
+            }
+            if value_kind(arg) == ValueKind::Command {
+                patterns.push(format!("'{path} --'"));
+            }
             patterns_by_kind.entry((value_kind(arg), is_list(arg))).or_default().extend(patterns);
             // An optional value cannot be passed as a separate word.
             if arg.get_num_args().is_some_and(|num_args| num_args.min_values() > 0) {
@@ -150,8 +176,17 @@ fn collect_bash_cases(
 const HOSTS_PLACEHOLDER: &str = "PEERMON_HOSTS";
 const SSH_HOSTS_PLACEHOLDER: &str = "PEERMON_SSH_HOSTS";
 const INTERFACES_PLACEHOLDER: &str = "PEERMON_INTERFACES";
-const NAMES_PLACEHOLDER: &str = "PEERMON_NAMES";
-const POOLS_PLACEHOLDER: &str = "PEERMON_POOLS";
+const TARGET_PLACEHOLDER: &str = "PEERMON_TARGET";
+
+/// The placeholder for a kind of `--words`.
+fn words_placeholder(kind: &str) -> String {
+    format!("PEERMON_WORDS_{kind}")
+}
+
+/// The placeholder for a comma-separated list of the values that `placeholder` stands for.
+fn list_placeholder(placeholder: &str) -> String {
+    format!("{placeholder}_LIST")
+}
 
 /// Adds the placeholders and value hints for clap_complete.
 fn with_placeholders(command: Command) -> Command {
@@ -159,6 +194,10 @@ fn with_placeholders(command: Command) -> Command {
         if !takes_value(&arg) {
             return arg;
         }
+        let with = |arg: Arg, placeholder: &str| {
+            let placeholder = if is_list(&arg) { list_placeholder(placeholder) } else { placeholder.to_owned() };
+            arg.value_parser([&*placeholder.leak()])
+        };
         match value_kind(&arg) {
             ValueKind::Choices(choices) => {
                 let hide = arg.is_hide_possible_values_set();
@@ -167,11 +206,12 @@ fn with_placeholders(command: Command) -> Command {
                 ))
                 .hide_possible_values(hide)
             }
-            ValueKind::Hosts => arg.value_parser([HOSTS_PLACEHOLDER]),
+            ValueKind::Hosts => with(arg, HOSTS_PLACEHOLDER),
             ValueKind::SshHosts => arg.value_parser([SSH_HOSTS_PLACEHOLDER]),
             ValueKind::Interfaces => arg.value_parser([INTERFACES_PLACEHOLDER]),
-            ValueKind::FieldNames => arg.value_parser([NAMES_PLACEHOLDER]),
-            ValueKind::Pools => arg.value_parser([POOLS_PLACEHOLDER]),
+            ValueKind::Words(kind) => with(arg, &words_placeholder(kind)),
+            ValueKind::LoginTarget => with(arg, TARGET_PLACEHOLDER),
+            ValueKind::Command => arg.value_hint(ValueHint::CommandWithArguments),
             ValueKind::Files => arg.value_hint(ValueHint::AnyPath),
             ValueKind::Unknown => arg.value_hint(ValueHint::Other),
         }
@@ -217,11 +257,17 @@ fn zsh_script(name: &str, command: &Command) -> String {
         let choices = choices.join(" ");
         text = text.replace(&format!("({choices})"), &format!("_sequence compadd - {choices}"));
     }
+    for kind in WORD_KINDS {
+        let placeholder = words_placeholder(kind);
+        text = text
+            .replace(&format!("({placeholder})"), &format!("_peermon_words {kind}"))
+            .replace(&format!("({})", list_placeholder(&placeholder)), &format!("_sequence _peermon_words - {kind}"));
+    }
     let text = text
         .replace(&format!("({SSH_HOSTS_PLACEHOLDER})"), "_peermon_ssh_hosts")
-        .replace(&format!("({HOSTS_PLACEHOLDER})"), "_sequence _peermon_hosts")
-        .replace(&format!("({NAMES_PLACEHOLDER})"), "_peermon_words where")
-        .replace(&format!("({POOLS_PLACEHOLDER})"), "_peermon_words pool")
+        .replace(&format!("({HOSTS_PLACEHOLDER})"), "_peermon_hosts")
+        .replace(&format!("({})", list_placeholder(HOSTS_PLACEHOLDER)), "_sequence _peermon_hosts")
+        .replace(&format!("({TARGET_PLACEHOLDER})"), "_peermon_target")
         .replace(&format!("({INTERFACES_PLACEHOLDER})"), "_net_interfaces");
     let functions = include_str!("completion_files/functions.zsh");
     let (head, rest) = text.split_once("autoload -U is-at-least\n").unwrap();
@@ -236,14 +282,15 @@ fn fish_script(name: &str, command: &Command) -> String {
         text = text
             .replace(&format_choices(&choices), &format!("(__peermon_list printf '%s\\\\n' {})", choices.join(" ")));
     }
-    let text = text
-        .replace(&format_choices(&[HOSTS_PLACEHOLDER.to_owned()]), "(__peermon_list __peermon_hosts)")
-        .replace(
-            &format_choices(&[NAMES_PLACEHOLDER.to_owned()]),
-            "(timeout 1 peermon query --words where 2>/dev/null)",
-        )
-        .replace(&format_choices(&[POOLS_PLACEHOLDER.to_owned()]), "(timeout 1 peermon query --words pool 2>/dev/null)")
-        .replace(&format_choices(&[INTERFACES_PLACEHOLDER.to_owned()]), "(__fish_print_interfaces)");
+    let word_sources = WORD_KINDS.map(|kind| (words_placeholder(kind), format!("__peermon_query --words {kind}")));
+    let other_sources = [(HOSTS_PLACEHOLDER, "__peermon_hosts"), (INTERFACES_PLACEHOLDER, "__fish_print_interfaces")];
+    for (placeholder, source) in
+        word_sources.into_iter().chain(other_sources.map(|(a, b)| (a.to_owned(), b.to_owned())))
+    {
+        text = text
+            .replace(&format_choices(&[list_placeholder(&placeholder)]), &format!("(__peermon_list {source})"))
+            .replace(&format_choices(&[placeholder]), &format!("({source})"));
+    }
     let mut text = format!("{}{text}", include_str!("completion_files/functions.fish"));
     // clap_complete omits positional arguments.
     append_fish_positionals(name, &[], command, &mut text);
@@ -251,13 +298,23 @@ fn fish_script(name: &str, command: &Command) -> String {
 }
 
 fn append_fish_positionals(name: &str, path: &[&str], command: &Command, text: &mut String) {
-    let takes_hosts = |arg: &Arg| value_kind(arg) == ValueKind::SshHosts;
-    if command.get_positionals().any(takes_hosts) {
-        let (first, rest) = path.split_first().expect("only subcommands take hosts");
-        let nested_conditions =
-            rest.iter().map(|subcommand| format!("; and __fish_seen_subcommand_from {subcommand}")).collect::<String>();
-        let condition = format!("__fish_{name}_using_subcommand {first}{nested_conditions}");
-        writeln!(text, "complete -c {name} -n \"{condition}\" -f -a \"(__peermon_ssh_hosts)\"").unwrap();
+    let condition = path.split_first().map_or(String::new(), |(first, rest)| {
+        let nested: String =
+            rest.iter().map(|subcommand| format!("; and __fish_seen_subcommand_from {subcommand}")).collect();
+        format!(" -n \"__fish_{name}_using_subcommand {first}{nested}\"")
+    });
+    for arg in command.get_positionals() {
+        let values = match value_kind(arg) {
+            ValueKind::Choices(choices) => choices.join(" "),
+            ValueKind::Hosts => "(__peermon_hosts)".to_owned(),
+            ValueKind::SshHosts => "(__peermon_ssh_hosts)".to_owned(),
+            ValueKind::LoginTarget => "(__peermon_target)".to_owned(),
+            ValueKind::Command => "(__peermon_command)".to_owned(),
+            ValueKind::Interfaces | ValueKind::Words(_) | ValueKind::Files | ValueKind::Unknown => continue,
+        };
+        // Without `--`, a command's arguments may be files.
+        let no_files = if arg.is_trailing_var_arg_set() { "" } else { " -f" };
+        writeln!(text, "complete -c {name}{condition}{no_files} -a \"{values}\"").unwrap();
     }
     for subcommand in command.get_subcommands().filter(|command| !command.is_hide_set()) {
         append_fish_positionals(name, &[path, &[subcommand.get_name()]].concat(), subcommand, text);

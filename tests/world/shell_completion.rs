@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use crate::command::{Sandbox, binary};
 use crate::dns::server::is_installed;
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::host_with_load;
+use crate::rows::{host_with_load, with_all_facts};
 use crate::skip;
 
 /// Command lines, each with the expected completions of its last word.
@@ -48,6 +48,30 @@ const CASES: &[(&str, &str)] = &[
     ("peermon net down own", "ownhost"),
     ("peermon net add gra", "grace"),
     ("peermon net l", "logs"),
+    // Hosts as arguments.
+    ("peermon show gra", "grace"),
+    ("peermon history gra", "grace"),
+    ("peermon gpus ada gra", "grace"),
+    ("peermon drain ada gra", "grace"),
+    ("peermon undrain gra", "grace"),
+    // Words from the host table and the settings.
+    ("peermon query --where uptime", "uptime_seconds"),
+    ("peermon query --sort uptime", "uptime_seconds"),
+    ("peermon query --sort name,label.ra", "name,label.rack"),
+    ("peermon top --where label.ra", "label.rack"),
+    ("peermon top --group ra", "rack"),
+    ("peermon run --gpu t", "t4"),
+    ("peermon query --pool bi", "big"),
+    ("smarterSSH @bi", "@big"),
+    ("peermon ssh -v @bi", "@big"),
+    ("smarterSSH ada@bi", "ada@big"),
+    ("peermon settings set gossip.interv", "gossip.interval"),
+    ("peermon settings get gossip.interv", "gossip.interval"),
+    // A command and its arguments.
+    ("peermon run --gpu 1 -- autoMPIg", "autoMPIgen"),
+    ("peermon run -- cat hostf", "hostfile"),
+    ("peermon workers -n 2 -- autoMPIg", "autoMPIgen"),
+    ("smarterSSH -- autoMPIg", "autoMPIgen"),
 ];
 
 /// A home directory with the executables, a file, a private network of two hosts, and optionally a daemon.
@@ -59,7 +83,7 @@ struct ShellFixture {
 
 impl ShellFixture {
     fn new(daemon: Option<FakeDaemon>) -> Self {
-        let sandbox = Sandbox::new();
+        let sandbox = Sandbox::new().with_settings("[pool]\nbig = 'cores > 4'\n");
         let home = sandbox.home.path();
         fs::write(home.join("hostfile"), "").unwrap();
         fs::create_dir(home.join("bin")).unwrap();
@@ -75,10 +99,9 @@ impl ShellFixture {
     }
 
     fn with_hosts() -> Self {
-        Self::new(Some(FakeDaemon::with_hosts(vec![
-            host_with_load("ada", 1.0, 8, 64),
-            host_with_load("grace", 2.0, 8, 64),
-        ])))
+        let mut ada = with_all_facts(host_with_load("ada", 1.0, 8, 64));
+        ada.labels = vec!["rack=7".parse().unwrap()];
+        Self::new(Some(FakeDaemon::with_hosts(vec![ada, host_with_load("grace", 2.0, 8, 64)])))
     }
 
     fn run(&self, shell: &str, script: &str, arguments: &[&str]) -> String {
@@ -119,12 +142,12 @@ fn expected_bash_replies(line: &str, completions: &str) -> String {
 #[test]
 fn bash_completes_commands_options_values_lists_hosts_and_files() {
     let fixture = ShellFixture::with_hosts();
-    let script = r#"source "$0/$1.bash"; function=_$1; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); COMP_LINE=none
+    let script = r#"COMP_LINE=$1; shift; source "$0/$1.bash"; function=_$1; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
         "$function" "$1" "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD - 1]}"; echo "${COMPREPLY[*]}""#;
     let dir = completions_dir();
     for (line, expected) in CASES {
         let words = split_like_bash(line);
-        let arguments: Vec<&str> = std::iter::once(dir.as_str()).chain(words.iter().map(String::as_str)).collect();
+        let arguments: Vec<&str> = [dir.as_str(), line].into_iter().chain(words.iter().map(String::as_str)).collect();
         let output = fixture.run("bash", script, &arguments);
         assert_eq!(output.trim_end(), expected_bash_replies(line, expected), "{line}");
     }
@@ -185,6 +208,10 @@ fn bash_tab_completes_line_on_terminal() {
         ("autoMPIgen -n 2 hostf", "> autoMPIgen -n 2 hostfile"),
         ("autoMPIgen ~/hostf", "> autoMPIgen ~/hostfile"),
         ("peermon net up ada@gra", "> peermon net up ada@grace"),
+        ("smarterSSH @", "> smarterSSH @big"),
+        ("peermon ssh -v @b", "> peermon ssh -v @big"),
+        ("peermon run autoMPIg", "> peermon run autoMPIgen"),
+        ("peermon run cat hostf", "> peermon run cat hostfile"),
     ] {
         wait_for_last_line(">");
         tmux(&["send-keys", "-l", input]);

@@ -52,6 +52,10 @@ pub enum CompletionKind {
     Where,
     /// Pool names.
     Pool,
+    /// Label keys.
+    Label,
+    /// GPU counts and models.
+    Gpu,
 }
 
 /// `--fields`
@@ -142,7 +146,7 @@ pub struct QueryArgs {
     #[arg(long, hide_short_help = true)]
     pub checks: bool,
     /// List field or pool names for shell completion
-    #[arg(long, hide = true, value_name = "WHERE|POOL")]
+    #[arg(long, hide = true, value_name = "KIND")]
     pub words: Option<CompletionKind>,
     /// Wait until enough hosts are eligible, for at most DURATION, such as 1h30m
     #[arg(long, value_name = "DURATION", num_args = 0..=1, conflicts_with_all = ["all", "watch"], hide_short_help = true)]

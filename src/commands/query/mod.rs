@@ -134,15 +134,28 @@ fn local_host_matches(filter: &Filter, args: &QueryArgs, console: &Console) -> R
 /// Completion candidates, one per line.
 fn completion_candidates(kind: CompletionKind, args: &QueryArgs, console: &Console) -> Result<String, Failure> {
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let hosts = || query.fetch().map(|reply| reply.table.hosts).unwrap_or_default();
+    let label_keys = || hosts().into_iter().flat_map(|host| host.labels).map(|label| label.key().to_owned());
     let candidates: BTreeSet<String> = match kind {
         CompletionKind::Pool => query.settings.files.pool.0.keys().cloned().collect(),
-        CompletionKind::Where => {
-            let hosts = query.fetch().map(|reply| reply.table.hosts).unwrap_or_default();
-            let labels = hosts.iter().flat_map(|host| &host.labels).map(|label| format!("label.{}", label.key()));
-            FIELDS.iter().map(|field| field.name.to_owned()).chain(labels).collect()
-        }
+        CompletionKind::Label => label_keys().collect(),
+        CompletionKind::Where => FIELDS
+            .iter()
+            .map(|field| field.name.to_owned())
+            .chain(label_keys().map(|key| format!("label.{key}")))
+            .collect(),
+        CompletionKind::Gpu => hosts().iter().flat_map(gpu_requests).collect(),
     };
     Ok(candidates.into_iter().map(|candidate| candidate + "\n").collect())
+}
+
+/// Values of `--gpu` that `host` can satisfy: counts, and models in a form that needs no quotes.
+fn gpu_requests(host: &HostView) -> Vec<String> {
+    let gpus = facts::Gpus::from_host(host).map(|gpus| gpus.list).unwrap_or_default();
+    let models =
+        gpus.iter().map(|gpu| gpu.model.to_ascii_lowercase().replace(|char: char| !char.is_ascii_alphanumeric(), "-"));
+    let counts = (1..=gpus.len()).map(|count| count.to_string());
+    counts.chain(models).filter(|request| request.parse::<facts::GpuRequest>().is_ok()).collect()
 }
 
 fn watch_interval(Seconds(watch_interval): Seconds) -> Result<Duration, Failure> {

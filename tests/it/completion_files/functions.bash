@@ -1,20 +1,20 @@
-# Completion for bash of @N@; made from the parser's definitions by tests/it/completion_files.rs.
+# Bash completion for @N@, generated from the parser's definitions by tests/it/completion_files.rs.
 
-# @F@_command COMMAND: what may follow it, and which of its options want a value.
+# @F@_command COMMAND: sets its subcommands, its options, and the options that take a value.
 @F@_command() {
     case $1 in
 @COMMANDS@
     esac
 }
 
-# @F@_values PLACE: what may stand there, and what stands between several, or before one: `at`.
+# @F@_values PLACE: sets the candidates for an option or argument. `at` is the character that may precede one.
 @F@_values() {
     case $1 in
 @VALUES@
     esac
 }
 
-# The program that was typed, or the one beside it, or the one in PATH.
+# Runs the peermon next to the program that was typed, or else the one in PATH.
 @F@_run() {
     local program=${COMP_WORDS[0]/#\~/$HOME}
     program=${program%/*}/peermon
@@ -22,7 +22,7 @@
     timeout 1 "$program" "$@" 2>/dev/null
 }
 
-# Those of the daemon's table; nothing where none answers.
+# Prints the known hosts, or nothing if no daemon answers.
 @F@_hosts() {
     @F@_run query --all --output names "$@"
 }
@@ -35,11 +35,12 @@
 
 @F@() {
     local command='@N@' words=() last=0 word i before='' kept='' option='' place='' daemon=()
-    local commands='' options='' valued='' values='' files='' at=''
-    # bash takes words apart at these.
+    local commands='' options='' valued='' values='' files='' programs='' at='' arguments=0
+    # Rejoin the words that bash split at =, : and @. An @ after a space starts a new word.
     for ((i = 0; i <= COMP_CWORD; i++)); do
         word=${COMP_WORDS[i]}
-        if ((i > 1)) && [[ $word == [=:@]* || (${words[last]} == *[=:@] && $word != -*) ]]; then
+        if ((i > 1)) && [[ $word == [=:]* || ($word == @* && ${COMP_LINE-} == *"${words[last]}@"*) ||
+            (${words[last]} == *[=:@] && $word != -*) ]]; then
             words[last]+=$word
         else
             last=${#words[@]}
@@ -53,7 +54,7 @@
             case $option in -p | --port | --socket) daemon=("$option" "$word") ;; esac
             option=''
         elif [[ $word == -- ]]; then
-            place=--
+            place=-- arguments=$((last - i - 1))
             break
         elif [[ $word == --port=* || $word == --socket=* ]]; then
             daemon=("$word")
@@ -62,9 +63,11 @@
         elif [[ " $commands " == *" $word "* ]]; then
             command+=" $word"
             @F@_command "$command"
+        else
+            arguments=$((arguments + 1))
         fi
     done
-    # What bash replaces is the second argument; what stands before it in the word, it leaves as it is.
+    # Bash replaces only the text in the second argument, and keeps the part of the word before it.
     word=${2-${COMP_WORDS[COMP_CWORD]}}
     [[ $word != [=:]* ]] || word=''
     kept=${words[last]%"$word"}
@@ -78,14 +81,21 @@
     elif [[ $word == -* ]]; then
         values=$options
     else
-        place=ARGUMENT values=$commands
+        place=ARGUMENT$((arguments + 1)) values=$commands
     fi
     @F@_values "$command $place"
     if [[ $at && $word == *"$at"* ]]; then
         before+=${word%"$at"*}$at word=${word##*"$at"}
     fi
     COMPREPLY=()
-    # bash has its own way with files; it can be asked for where a person types.
+    if [[ $programs ]]; then
+        if ((arguments == 0)) && [[ $word != */* ]]; then
+            mapfile -t COMPREPLY < <(compgen -c -- "$word" | sort -u)
+            return
+        fi
+        files=yes
+    fi
+    # In an interactive shell, leave file names to readline, which also quotes them.
     if [[ $files ]] && compopt -o default 2>/dev/null; then
         return
     fi

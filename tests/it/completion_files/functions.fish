@@ -1,5 +1,5 @@
-# Those of the daemon's table; nothing where none answers.
-function __peermon_hosts
+# Queries the daemon that the command line selects. Prints nothing if it does not answer.
+function __peermon_query
     set -l daemon
     set -l words (commandline -opc)
     for i in (seq (count $words))
@@ -10,7 +10,25 @@ function __peermon_hosts
                 set daemon $words[$i]
         end
     end
-    timeout 1 peermon query --all --output names $daemon 2>/dev/null
+    timeout 1 peermon query $argv $daemon 2>/dev/null
+end
+
+function __peermon_hosts
+    __peermon_query --all --output names
+end
+
+# [USER]@POOL
+function __peermon_target
+    set -l user (commandline -ct | string match -r '^.*@')
+    printf '%s\n' $user(__peermon_query --words pool)
+end
+
+# Completes the words after -- as a command line of their own.
+function __peermon_command
+    set -l words (commandline -opc)
+    set -l separator (contains -i -- -- $words); or return
+    set -e words[1..$separator]
+    complete -C (string join -- ' ' (string escape -- $words) (commandline -ct))
 end
 
 function __peermon_ssh_hosts
@@ -18,7 +36,7 @@ function __peermon_ssh_hosts
     printf '%s\n' "$user"(timeout 1 peermon net hosts 2>/dev/null; __peermon_hosts; __fish_print_hostnames)
 end
 
-# __peermon_list COMMAND…: what it prints, behind what stands before the last comma.
+# __peermon_list COMMAND…: prefixes its output with the list items that are already typed.
 function __peermon_list
     set -l before (commandline -ct | string replace -r '^--[^=]*=' '' | string match -r '^.*,')
     printf '%s\n' "$before"($argv)

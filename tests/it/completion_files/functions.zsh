@@ -1,13 +1,19 @@
-# Those of the daemon's table; nothing where none answers.
-(( $+functions[_peermon_hosts] )) ||
-_peermon_hosts() {
+# Offers the output of `peermon query $1` for the daemon that the command line selects. The rest are compadd options.
+(( $+functions[_peermon_query] )) ||
+_peermon_query() {
     local option
-    local -a hosts daemon
+    local -a candidates daemon
     for option in -p --port --socket; do
         [[ -z ${opt_args[$option]} ]] || daemon=($option ${opt_args[$option]})
     done
-    hosts=(${(f)"$(timeout 1 peermon query --all --output names $daemon 2>/dev/null)"})
-    compadd "$@" -a hosts
+    candidates=(${(f)"$(timeout 1 peermon query ${=1} $daemon 2>/dev/null)"})
+    shift
+    compadd "$@" -a candidates
+}
+
+(( $+functions[_peermon_hosts] )) ||
+_peermon_hosts() {
+    _peermon_query '--all --output names' "$@"
 }
 
 (( $+functions[_peermon_ssh_hosts] )) ||
@@ -19,12 +25,19 @@ _peermon_ssh_hosts() {
     _hosts "$@"
 }
 
-# _peermon_words where|pool: what an expression begins with, or the names of pools.
+# _peermon_words [COMPADD OPTION]... KIND: offers the output of `peermon query --words KIND`.
 (( $+functions[_peermon_words] )) ||
 _peermon_words() {
-    local -a words
-    words=(${(f)"$(timeout 1 peermon query --words $1 2>/dev/null)"})
-    shift
-    compadd "$@" -a words
+    _peermon_query "--words ${@[-1]}" "${@[1,-2]}"
+}
+
+# [USER]@POOL, or the program if it follows -- directly.
+(( $+functions[_peermon_target] )) ||
+_peermon_target() {
+    if [[ $words[CURRENT-1] == -- ]]; then
+        _command_names -e
+    else
+        compset -P '*@' && _peermon_words "$@" pool
+    fi
 }
 
