@@ -1,16 +1,22 @@
 //! Loads a client's settings, connects to its daemon, and turns connection errors into messages.
 
+use std::sync::Once;
+
 use super::args::ClientArgs;
 use super::console::Console;
 use super::demo;
 use super::exit::{Exit, Failure};
-use crate::client::{Client, ClientError, DaemonSelector, NOT_REMEMBERED, Port};
+use crate::client::{Client, ClientError, DaemonSelector, NOT_REMEMBERED, Port, SkipReason, fallback_port};
 use crate::config::client::{ClientLayer, read_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{Environment, FileSettings, deployment};
-use crate::os::process::privileges;
+use crate::os::process::{privileges, processes};
 use crate::os::services::ServiceManager;
 use crate::os::shell;
+
+/// The hint for a user whose `peermon net up` network has no daemon on this host.
+const DEPLOYED_DAEMON_HINT: &str =
+    "run this on a host of your private network; if this is one, 'peermon net up' restarts its daemon";
 
 /// The environment and the settings files, read once.
 #[derive(Clone, Debug)]
@@ -19,6 +25,7 @@ pub struct LoadedSettings {
     pub environment: Environment,
     /// The merged settings files.
     pub files: FileSettings,
+    console: Console,
 }
 
 impl LoadedSettings {
@@ -31,13 +38,18 @@ impl LoadedSettings {
         for finding in findings {
             console.warn(finding);
         }
-        Ok(Self { environment, files })
+        Ok(Self { environment, files, console: console.clone() })
     }
 
     /// Selects the daemon to query.
     pub fn daemon(&self, args: &ClientArgs) -> Result<DaemonSelector, Failure> {
+        Ok(self.configured_daemon(args)?.unwrap_or_else(|| default_daemon(&self.environment, &self.console)))
+    }
+
+    /// The daemon that the options, the environment or the settings name, if any.
+    pub fn configured_daemon(&self, args: &ClientArgs) -> Result<Option<DaemonSelector>, Failure> {
         let flags = ClientLayer { port: args.port, socket: args.socket.clone() };
-        DaemonSelector::resolve(flags, &self.environment, &self.files.client).map_err(|error| {
+        DaemonSelector::configured(flags, &self.environment, &self.files.client).map_err(|error| {
             let variable = error.variable;
             Failure::new(Exit::Usage, error, format_args!("correct or unset {variable}"))
         })
@@ -61,6 +73,18 @@ impl LoadedSettings {
     }
 }
 
+/// The daemon to query if the user has named none. A fallback to the saved network is announced once, on a terminal.
+pub(crate) fn default_daemon(environment: &Environment, console: &Console) -> DaemonSelector {
+    static NOTICE: Once = Once::new();
+    let Some(port) = fallback_port(environment) else { return DaemonSelector::default() };
+    if console.is_stderr_terminal() {
+        NOTICE.call_once(|| {
+            console.info(format_args!("using your network from 'peermon net up' (PEERMON_CLIENT_PORT={port})"));
+        });
+    }
+    DaemonSelector::OfPort(port)
+}
+
 /// Adds an exit code and a hint to a client error.
 #[must_use]
 pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
@@ -69,13 +93,17 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
             (Exit::Usage, "use an IP address instead of the name, or correct the settings".to_owned())
         }
         ClientError::NoDaemon(_) => (Exit::NoDaemon, no_daemon_hint(daemon)),
-        ClientError::Untrusted(_) => (
-            Exit::Refused,
-            format!(
-                "only daemons run by root, {} or you are trusted; use --socket to connect anyway",
-                privileges::USER
-            ),
-        ),
+        ClientError::Untrusted(attempts) => {
+            let owner = attempts.iter().find_map(|attempt| match attempt.why {
+                SkipReason::Stranger { uid } => Some(processes::user_name(uid)),
+                SkipReason::Io(_) | SkipReason::Unknown => None,
+            });
+            let advice = owner.map_or_else(
+                || "use --socket to connect anyway".to_owned(),
+                |owner| format!("this is probably {}", unshared_network_advice(&owner)),
+            );
+            (Exit::Refused, format!("only daemons run by root, {} or you are trusted; {advice}", privileges::USER))
+        }
         ClientError::Timeout(_) => {
             let status_command =
                 ServiceManager::for_service("peermon").map(|manager| manager.command("status", "peermon"));
@@ -92,17 +120,48 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
                 .to_owned(),
         ),
         ClientError::Refused(reason) if reason.starts_with(NOT_REMEMBERED) => {
-            let hint =
-                "free some disk space and repeat the command, or the change will be lost when the daemon restarts";
+            let hint = format!(
+                "{} and repeat the command, or the change will be lost when the daemon restarts",
+                unsaved_change_remedy(reason)
+            );
             let message = reason.replacen(NOT_REMEMBERED, "the change took effect but could not be saved", 1);
             return Failure::new(Exit::Failed, message, hint);
         }
         ClientError::Refused(reason) if reason.contains("root") => {
             (Exit::Refused, "run the command with sudo".to_owned())
         }
-        ClientError::Refused(_) => (Exit::Refused, "if peermon was upgraded, restart the daemon".to_owned()),
+        ClientError::Refused(reason) => (
+            Exit::Refused,
+            private_daemon_hint(reason).unwrap_or_else(|| "if peermon was upgraded, restart the daemon".to_owned()),
+        ),
     };
     Failure::new(exit, error, hint)
+}
+
+/// The hint for a refusal by another user's private daemon, if `reason` is one.
+pub(crate) fn private_daemon_hint(reason: &str) -> Option<String> {
+    let (uid, _) = reason.strip_prefix("the private daemon of user ")?.split_once(' ')?;
+    Some(format!("this is {}", unshared_network_advice(&processes::user_name(uid.parse().ok()?))))
+}
+
+fn unshared_network_advice(owner: &str) -> String {
+    format!(
+        "the private network of user {owner}, which cannot be shared; start your own with 'peermon net up HOSTS', or ask \
+         an administrator to install peermon for all users"
+    )
+}
+
+/// What to do about the daemon's write error, which reaches the client only as text.
+fn unsaved_change_remedy(reason: &str) -> &'static str {
+    const REMEDIES: [(&str, &str); 4] = [
+        ("no space", "free some disk space"),
+        ("quota", "free some disk space"),
+        ("read-only", "remount the daemon's state directory read-write"),
+        ("permission denied", "give the daemon write access to its state directory"),
+    ];
+    let reason = reason.to_ascii_lowercase();
+    let known = REMEDIES.iter().find(|(cause, _)| reason.contains(cause));
+    known.map_or("check the file system of the daemon's state directory", |(_, remedy)| remedy)
 }
 
 /// Whether the user has a systemd unit for the daemon, as `install.sh --user` creates.
@@ -115,11 +174,13 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
     let environment = Environment::of_process();
     match (daemon, deployment::client_port(&environment)) {
         (DaemonSelector::OfPort(port), Some(deployed_port)) if *port == deployed_port => {
-            "run this on a host of your private network; if this is one, 'peermon net up' restarts its daemon"
-                .to_owned()
+            DEPLOYED_DAEMON_HINT.to_owned()
         }
         (DaemonSelector::OfPort(port), Some(deployed_port)) if demo::find_running_socket().is_none() => {
-            let selection_hint = deployment::selection_hint(deployed_port);
+            let selection_hint = match Client::connect(&DaemonSelector::OfPort(deployed_port), &environment) {
+                Ok(_) => deployment::selection_hint(deployed_port),
+                Err(_) => DEPLOYED_DAEMON_HINT.to_owned(),
+            };
             let has_user_config =
                 DaemonPaths::for_scope(DaemonScope::User, &environment).is_some_and(|paths| paths.seeds.exists());
             if *port == Port::CLIENT

@@ -11,10 +11,11 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use super::{Client, ClientError};
-use crate::config::Environment;
 use crate::config::client::{DaemonLocation, DaemonSelector};
 use crate::config::paths::{DaemonEndpoint, candidate_endpoints};
 use crate::config::seeds::HostAddress;
+use crate::config::values::Port;
+use crate::config::{Environment, deployment};
 use crate::os::net::peer::PeerConnection;
 use crate::os::process::privileges;
 
@@ -73,6 +74,22 @@ impl fmt::Display for Attempt {
 pub(super) fn format_attempts(attempts: &[Attempt]) -> String {
     let texts: Vec<String> = attempts.iter().map(ToString::to_string).collect();
     texts.join(", ")
+}
+
+/// The client port of the user's `peermon net up` network, if its daemon runs on this host and the default daemon does
+/// not. It applies only if the user has named no daemon.
+pub(crate) fn fallback_port(environment: &Environment) -> Option<Port> {
+    let port = deployment::client_port(environment).filter(|port| *port != Port::CLIENT)?;
+    // A daemon that is too busy to accept a connection still exists.
+    let is_busy = |attempt: &Attempt| match &attempt.why {
+        SkipReason::Io(error) => matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock),
+        SkipReason::Stranger { .. } | SkipReason::Unknown => false,
+    };
+    let is_running = |port| match Client::connect(&DaemonSelector::OfPort(port), environment) {
+        Err(ClientError::NoDaemon(attempts) | ClientError::Untrusted(attempts)) => attempts.iter().any(is_busy),
+        result => result.is_ok(),
+    };
+    (!is_running(Port::CLIENT) && is_running(port)).then_some(port)
 }
 
 /// Connects to `daemon`, waiting up to `timeout` for each address.

@@ -42,6 +42,7 @@ pub use crate::config::values::Port;
 #[doc(inline)]
 pub use crate::wire::client::{DrainOrder, HostTable, NOT_REMEMBERED, Placement};
 pub use aliases::*;
+pub(crate) use discover::fallback_port;
 pub use discover::{Attempt, SkipReason};
 
 /// Timeout for one request and its reply. A daemon normally replies within milliseconds, but can take a second on a
@@ -97,13 +98,15 @@ pub enum ClientError {
 
 impl Client {
     /// Connects to the daemon selected by `PEERMON_SOCKET`, `PEERMON_CLIENT_PORT` or the user's and the system's
-    /// `peermon.toml`. The default is the local daemon with client port 1981.
+    /// `peermon.toml`. The default is the local daemon with client port 1981 or, if there is none, that of the user's
+    /// `peermon net up` network.
     pub fn find() -> Result<Self, ClientError> {
         let environment = Environment::of_process();
         let (settings, _) = read_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;
-        let daemon = DaemonSelector::resolve(ClientLayer::default(), &environment, &settings.client)
+        let daemon = DaemonSelector::configured(ClientLayer::default(), &environment, &settings.client)
             .map_err(|error| ClientError::Settings(error.to_string()))?;
-        Self::connect(&daemon, &environment)
+        let daemon = daemon.or_else(|| fallback_port(&environment).map(DaemonSelector::OfPort));
+        Self::connect(&daemon.unwrap_or_default(), &environment)
     }
 
     /// Connects to `daemon`. `environment` determines which directories are searched for its socket.

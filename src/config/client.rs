@@ -97,15 +97,24 @@ pub fn parse_variable<T: FromStr<Err = ValueError>>(
 impl DaemonSelector {
     /// Selects the daemon from the flags, the environment, the settings files or the default, in that order.
     pub fn resolve(flags: ClientLayer, environment: &Environment, files: &file::Client) -> Result<Self, VariableError> {
+        Ok(Self::configured(flags, environment, files)?.unwrap_or_default())
+    }
+
+    /// Like [`Self::resolve`], but `None` if no source names a daemon.
+    pub(crate) fn configured(
+        flags: ClientLayer,
+        environment: &Environment,
+        files: &file::Client,
+    ) -> Result<Option<Self>, VariableError> {
         if let Some(daemon) = flags.daemon() {
-            return Ok(daemon);
+            return Ok(Some(daemon));
         }
         let environment = ClientLayer {
             port: parse_variable("PEERMON_CLIENT_PORT", environment.client_port.as_deref())?,
             socket: parse_variable("PEERMON_SOCKET", environment.socket.as_deref())?,
         };
         let files = ClientLayer { port: files.port, socket: files.socket.clone() };
-        Ok(environment.daemon().or(files.daemon()).unwrap_or_default())
+        Ok(environment.daemon().or(files.daemon()))
     }
 }
 

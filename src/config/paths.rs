@@ -168,6 +168,17 @@ impl RuntimeDirs {
     }
 }
 
+/// The directory for a daemon's drain and history. Hosts that share a home directory each have their own.
+#[must_use]
+pub fn state_dir(scope: DaemonScope, environment: &Environment, uid: u32) -> PathBuf {
+    let RuntimeDirs { session, system, .. } = RuntimeDirs::for_user(environment, uid);
+    let dir = match scope {
+        DaemonScope::User => environment.host_state_folder.clone().or(session),
+        DaemonScope::System => environment.service_state_folder.clone(),
+    };
+    dir.unwrap_or(system)
+}
+
 /// The socket's file name.
 #[must_use]
 pub fn socket_path(dir: &Path, client_port: Port) -> PathBuf {

@@ -32,7 +32,7 @@ use super::{StartOptions, reservations, system_error};
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{HOSTS_MAX, Settings};
 use crate::cluster::membership::{Membership, StartParams};
-use crate::config::paths::{DaemonScope, RuntimeDirs};
+use crate::config::paths::{DaemonScope, state_dir};
 use crate::config::{DaemonConfigSources, DaemonSettings};
 
 use crate::os::clock;
@@ -250,15 +250,8 @@ impl Threads {
     }
 }
 
-/// The path of the drain file. Hosts that share a home directory each have their own.
 fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
-    let environment = &source.environment;
-    let RuntimeDirs { session, system, .. } = RuntimeDirs::for_user(environment, privileges::current_uid());
-    let dir = match settings.realm {
-        DaemonScope::User => environment.host_state_folder.clone().or(session),
-        DaemonScope::System => environment.service_state_folder.clone(),
-    };
-    let dir = dir.unwrap_or(system);
+    let dir = state_dir(settings.realm, &source.environment, privileges::current_uid());
     dir.join(format!("{}.drained", settings.client_port))
 }
 

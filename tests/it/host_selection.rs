@@ -106,11 +106,29 @@ fn filters_apply_to_ineligible_hosts_with_all() {
 }
 
 #[test]
+fn drain_refuses_misspelt_host_as_reason() {
+    let daemon = FakeDaemon::with_hosts(["gamma", "alpha"].map(crate::rows::host).into());
+    for arguments in ["alpah", "Alpah", "root@alpah", "alpah.example.edu", "gamma alpah", "alpah --until 2h"] {
+        check_failure(&run_against(&daemon, &format!("drain {arguments}")), 2, "unknown host", "");
+    }
+    check_failure(&run_against(&daemon, "drain alpah"), 2, "use --reason", "did you mean 'alpha'?");
+    for arguments in ["drain --reason alpah", "drain disk"] {
+        assert_eq!(run_against(&daemon, arguments).code, Some(6), "the request reaches the daemon");
+    }
+}
+
+#[test]
 fn unsaved_drain_change_reports_disk_error() {
-    let reason = format!("{NOT_REMEMBERED}: No space left on device");
-    let daemon = FakeDaemon::with_behavior(Behavior::Always(Reply::Refused(reason)));
-    let outcome = run_against(&daemon, "undrain");
-    check_failure(&outcome, 1, "could not be saved: No space left", "free some disk space");
+    for (error, hint) in [
+        ("No space left on device", "free some disk space"),
+        ("Disk quota exceeded", "free some disk space"),
+        ("Read-only file system", "read-write"),
+        ("Permission denied", "write access"),
+        ("timed out", "check the file system"),
+    ] {
+        let daemon = FakeDaemon::with_behavior(Behavior::Always(Reply::Refused(format!("{NOT_REMEMBERED}: {error}"))));
+        check_failure(&run_against(&daemon, "undrain"), 1, &format!("could not be saved: {error}"), hint);
+    }
 }
 
 #[test]

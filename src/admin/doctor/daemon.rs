@@ -12,8 +12,10 @@ use nix::unistd::gethostname;
 
 use super::check::DoctorCheck;
 use super::input::{CheckInput, RunningDaemon, has_systemd};
+use super::state_dir;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
+use crate::cli::settings::private_daemon_hint;
 use crate::client::{ClientError, DaemonSelector};
 use crate::config::deployment;
 use crate::config::paths::{DaemonEndpoint, DaemonScope, candidate_endpoints};
@@ -76,10 +78,9 @@ fn diagnose(input: &CheckInput) -> Finding {
         }
         Err(error @ ClientError::Timeout(_)) => diagnose_hang(input, error),
         Err(error @ (ClientError::Protocol { .. } | ClientError::OtherReply(_) | ClientError::Refused(_))) => {
-            DoctorCheck::Daemon.fail(
-                error.to_string(),
-                format!("restart the daemon if peermon was upgraded: {}", input.restart_command()),
-            )
+            let hint = if let ClientError::Refused(reason) = error { private_daemon_hint(reason) } else { None };
+            let restart = || format!("restart the daemon if peermon was upgraded: {}", input.restart_command());
+            DoctorCheck::Daemon.fail(error.to_string(), hint.unwrap_or_else(restart))
         }
         Err(error @ (ClientError::Io { .. } | ClientError::Settings(_))) => DoctorCheck::Daemon
             .fail(error.to_string(), "run peermon doctor again; the daemon may be restarting".to_owned()),
@@ -118,6 +119,15 @@ fn check_running_daemon(input: &CheckInput, running: &RunningDaemon) -> Finding 
             "resume the terminal (Ctrl-Q) or program that reads the daemon's stderr, or redirect stderr and \
              restart",
         );
+    }
+    // The location of another user's private state is unknown.
+    let is_state_dir_known = input.realm == DaemonScope::System || input.uid == privileges::current_uid();
+    if running.is_trusted
+        && checkup.is_some()
+        && is_state_dir_known
+        && let Some((problem, fix)) = state_dir::find_problem(input)
+    {
+        return DoctorCheck::Daemon.warn(format!("answers at {endpoint}, but {problem}"), fix);
     }
     DoctorCheck::Daemon.ok(format!(
         "answers at {endpoint}: peermon {}, process {}, up {}",

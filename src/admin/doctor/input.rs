@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::timeout::with_timeout;
+use crate::cli::console::Console;
 use crate::cli::render::units;
+use crate::cli::settings::default_daemon;
 use crate::client::{Client, ClientError, DaemonEndpoint, DaemonSelector, HostTable, Port};
 use crate::cluster::gossip::CONNECTIVITY_TEST_COOLDOWN;
 use crate::config::client::{ClientLayer, VariableError, read_files};
@@ -115,13 +117,18 @@ pub(crate) struct FilePaths {
 
 impl CheckInput {
     /// Queries the daemon, which starts its connectivity probe, and locates its files.
-    pub fn collect(target: ClientLayer, private: bool) -> Result<(Self, Option<Client>), VariableError> {
+    pub fn collect(
+        target: ClientLayer,
+        private: bool,
+        console: &Console,
+    ) -> Result<(Self, Option<Client>), VariableError> {
         let environment = Environment::of_process();
         let (client_files, client_settings) = match read_files(&environment) {
             Ok((files, warnings)) => (files, Ok(warnings)),
             Err(error) => (FileSettings::default(), Err(error)),
         };
-        let selected_daemon = DaemonSelector::resolve(target, &environment, &client_files.client)?;
+        let selected_daemon = DaemonSelector::configured(target, &environment, &client_files.client)?
+            .unwrap_or_else(|| default_daemon(&environment, console));
         let (running, client) = match query_daemon(&selected_daemon, &environment) {
             Ok((running, client)) => (Ok(running), Some(client)),
             Err(error) => (Err(error), None),

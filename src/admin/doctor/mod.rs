@@ -14,8 +14,10 @@ mod libc;
 mod metrics;
 mod reachability;
 mod sensors;
+mod state_dir;
 mod timeout;
 
+use crate::cli::console::Console;
 use crate::cli::render::doctor::Finding;
 use crate::config::client::{ClientLayer, VariableError};
 use crate::model::HostName;
@@ -40,8 +42,8 @@ pub(crate) struct Report {
 
 /// Runs all checks on the daemon that `target` selects. If none answers, `private` selects the user's configuration
 /// instead of the system's.
-pub(crate) fn diagnose(target: ClientLayer, private: bool) -> Result<Report, VariableError> {
-    let (mut input, client) = CheckInput::collect(target, private)?;
+pub(crate) fn diagnose(target: ClientLayer, private: bool, console: &Console) -> Result<Report, VariableError> {
+    let (mut input, client) = CheckInput::collect(target, private, console)?;
     // Run the slow checks while the daemon probes its peers.
     let config_files = files::read(&input);
     let sshd = metrics::check_sshd(&input, &config_files);

@@ -13,7 +13,7 @@ use args::DoctorArgs;
 /// Runs the checks and prints the report.
 pub fn run(args: &DoctorArgs, console: &Console) -> Result<Exit, Failure> {
     let target = ClientLayer { port: args.client.port, socket: args.client.socket.clone() };
-    let Report { host, findings } = doctor::diagnose(target, args.user).map_err(|error| {
+    let Report { host, findings } = doctor::diagnose(target, args.user, console).map_err(|error| {
         let variable = error.variable;
         Failure::new(Exit::Usage, error, format_args!("unset {variable} or correct its value"))
     })?;

@@ -32,7 +32,8 @@ pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
     if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {
         exit_on_stdin_close();
     }
-    let reporter = Reporter { daemon: settings.daemon(&args.client)?, settings };
+    // Sensors may start before their daemon, and must not report to another one instead.
+    let reporter = Reporter { daemon: settings.configured_daemon(&args.client)?.unwrap_or_default(), settings };
     if let Some(dir) = &args.programs {
         let sense = &reporter.settings.files.sense;
         let paths = sense.paths.clone().unwrap_or_default();

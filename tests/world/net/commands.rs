@@ -14,13 +14,13 @@ fn drain_and_doctor_find_the_private_network() {
     };
     let export = "export PEERMON_CLIENT_PORT=22728";
     check("peermon net up 'node[1-3]'", 0, &[export]);
-    check("peermon query", 3, &[export]);
+    let not_a_member = "on a host of your private network";
+    check("peermon query", 3, &[not_a_member]);
     let fake_install = "mkdir -p ~/.config/peermon && touch ~/.config/peermon/machines.txt";
-    check(&format!("{fake_install} && peermon query"), 3, &["start the installed daemon", export]);
+    check(&format!("{fake_install} && peermon query"), 3, &["start the installed daemon", not_a_member]);
     check("rm ~/.config/peermon/machines.txt", 0, &[]);
-    check("peermon query -p 22728", 3, &["on a host of your private network"]);
-    check(&format!("ssh node1 {EXECUTABLE} query"), 3, &[export]);
-    check(&format!("ssh node1 {EXECUTABLE} doctor"), 1, &[export, " duplicates ", " versions ", " metrics "]);
+    check("peermon query -p 22728", 3, &[not_a_member]);
+    check(&format!("ssh node1 {EXECUTABLE} doctor -p 1981"), 1, &[export, " duplicates ", " versions ", " metrics "]);
 
     let wait_for_drained = |count: usize| {
         let query = format!("ssh node1 {EXECUTABLE} query -p 22728 --where drained --count");
@@ -38,4 +38,70 @@ fn drain_and_doctor_find_the_private_network() {
         ["run peermon net up", "/peermon/net/peermon: 3 seed hosts", "a cluster key is configured"];
     check(&format!("ssh node3 {EXECUTABLE} doctor -p 22728"), 1, &stopped_daemon_output);
     check("peermon net down --purge", 0, &["removed the deployed program"]);
+}
+
+#[test]
+fn saved_network_is_used_only_as_last_resort() {
+    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    let on_node1 = |line: &str| lab.run_as("ada", &format!("ssh node1 '{}'", line.replace("peermon", EXECUTABLE)));
+    let outcome = on_node1("peermon query --all --count");
+    assert_eq!((outcome.stdout.as_str(), outcome.stderr.as_str()), ("2\n", ""));
+    assert!(on_node1("peermon doctor").stdout.contains("22728.sock"));
+    assert_eq!(on_node1("peermon run --exclude node1 -- uname -n").stdout, "node2\n");
+    let on_terminal = on_node1(r#"script -qec "peermon query" /dev/null"#).stdout;
+    assert_eq!(on_terminal.matches("using your network from 'peermon net up'").count(), 1, "{on_terminal}");
+
+    for line in [
+        "peermon query -p 1981",
+        "peermon query --socket /nowhere.sock",
+        "PEERMON_CLIENT_PORT=1981 peermon query",
+        "PEERMON_SOCKET=/nowhere.sock peermon query",
+        "peermon query --health",
+    ] {
+        assert_eq!(on_node1(line).code, Some(3), "{line}");
+    }
+
+    // A daemon on the default port takes precedence.
+    assert_eq!(on_node1("peermon daemon --user --detach --no-discovery").code, Some(0));
+    assert_eq!(on_node1("peermon query --all --count").stdout, "1\n");
+    assert_eq!(on_node1("peermon daemon --user --stop").code, Some(0));
+    assert_eq!(on_node1("peermon query --all --count").stdout, "2\n");
+
+    assert_eq!(on_node1("peermon settings set --user client.port 1981").code, Some(0));
+    assert_eq!(on_node1("peermon query").code, Some(3));
+}
+
+#[test]
+fn other_users_learn_whose_network_it_is() {
+    let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
+    lab.stdout_as("ada", "peermon net up node1");
+    for arguments in ["query -p 22728", "query --socket 127.0.0.1:22728", "doctor --socket 127.0.0.1:22728"] {
+        let outcome = lab.run_as("bob", &format!("ssh node1 /mnt/peermon {arguments}"));
+        let text = [outcome.stdout, outcome.stderr].concat().split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(text.contains("private network of user ada") && text.contains("peermon net up"), "{text}");
+        assert!(!text.contains("connect anyway") && !text.contains("upgraded"), "{text}");
+    }
+}
+
+#[test]
+fn doctor_warns_about_unusable_state_directory() {
+    let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
+    let state = "/home/ada/.local/state";
+    lab.stdout_on(1, &format!("mkdir -p {state} && chown -R ada /home/ada"));
+    lab.stdout_on(1, &format!("mount -t tmpfs -o size=1m,uid=4242,mode=700 tmpfs {state}"));
+    lab.stdout_as("ada", "peermon net up node1");
+    let run = |arguments: &str| lab.run_as("ada", &format!("ssh node1 {EXECUTABLE} {arguments}"));
+    let check = |problem: &str, remedy: &str| {
+        let (doctor, drain) = (run("doctor --json"), run("drain --reason fan"));
+        assert!(doctor.stdout.contains(problem) && drain.stderr.contains(remedy), "{doctor:?} {drain:?}");
+    };
+    assert!(!run("doctor --json").stdout.contains("state directory"));
+    lab.stdout_on(1, &format!("! cat /dev/zero >{state}/filler"));
+    check("is full", "free some disk space");
+    lab.stdout_on(1, &format!("rm {state}/filler && chmod u-w {state}/peermon/node1"));
+    check("is not writable", "write access");
+    let dir = format!("{state}/peermon/node1");
+    lab.stdout_on(1, &format!("chmod u+w {dir} && mount --bind {dir} {dir} && mount -o remount,bind,ro {dir}"));
+    check("is read-only", "read-write");
 }

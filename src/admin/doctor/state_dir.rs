@@ -1,0 +1,50 @@
+//! Checks that a running daemon can save its drain and history.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use nix::sys::statvfs::{FsFlags, statvfs};
+
+use super::input::CheckInput;
+use super::timeout::with_timeout;
+use crate::config::Environment;
+use crate::config::paths::state_dir;
+use crate::os::shell;
+
+/// The `StateDirectory` of the systemd unit.
+const SERVICE_STATE_DIR: &str = "/var/lib/peermon";
+
+/// With less free space than this, the next save is likely to fail.
+const FREE_BYTES_MIN: u128 = 64 << 10;
+
+/// The problem with the daemon's state directory and its fix, if there is one.
+pub(super) fn find_problem(input: &CheckInput) -> Option<(String, String)> {
+    let service_state_folder = Some(PathBuf::from(SERVICE_STATE_DIR)).filter(|dir| dir.exists());
+    let environment = Environment { service_state_folder, ..input.environment.clone() };
+    let (dir, uid) = (state_dir(input.realm, &environment, input.uid), input.uid);
+    let description = format!("its state directory {}", dir.display());
+    let (problem, fix) = with_timeout(move || inspect(&dir, uid))
+        .unwrap_or_else(|| Some(("does not respond", "check the file server (df; mount | grep nfs)".to_owned())))?;
+    Some((format!("{description} {problem}, so drains and history are lost at a restart"), fix))
+}
+
+fn inspect(dir: &Path, uid: u32) -> Option<(&'static str, String)> {
+    // The daemon creates the directory when it first saves.
+    let (dir, metadata) = dir.ancestors().find_map(|dir| Some((dir, fs::metadata(dir).ok()?)))?;
+    let (file_system, quoted) = (statvfs(dir).ok()?, shell::quote_path(dir));
+    let free_bytes = u128::from(file_system.blocks_available()) * u128::from(file_system.fragment_size());
+    // Some file systems report no size or no inode count.
+    let is_full = (file_system.blocks() > 0 && free_bytes < FREE_BYTES_MIN)
+        || (file_system.files() > 0 && file_system.files_available() == 0);
+    let write_bits = if metadata.uid() == uid { 0o200 } else { 0o022 };
+    if file_system.flags().contains(FsFlags::ST_RDONLY) {
+        Some(("is read-only", format!("remount it read-write; findmnt -T {quoted} shows the file system")))
+    } else if is_full {
+        Some(("is full", format!("free some disk space; see df -h {quoted} and df -i {quoted}")))
+    } else if uid != 0 && metadata.mode() & write_bits == 0 {
+        Some(("is not writable", format!("give the daemon's user write access; see ls -ld {quoted}")))
+    } else {
+        None
+    }
+}
