@@ -1,10 +1,10 @@
-# Completion for bash of peermon; made from the parser's definitions by tests/it/completion_files.rs.
+# Bash completion for peermon, generated from the parser's definitions by tests/it/completion_files.rs.
 
-# _peermon_command COMMAND: what may follow it, and which of its options want a value.
+# _peermon_command COMMAND: sets its subcommands, its options, and the options that take a value.
 _peermon_command() {
     case $1 in
     'peermon') commands='daemon query top status serve history events inventory show gpus ssh run workers ssh-config connect mpigen dns-update drain undrain net settings keygen invite join doctor completions upgrade-check simulate demo' options='-v --version -h --help' valued='' ;;
-    'peermon daemon') commands='' options='-p --port -c --collector -f --machines -i --valid-ips -l --client-port --no-discovery --no-tcp --legacy-clients -n --interval -u --user --advertise --interface --name --label --key-file --network --max-datagram --detach --check --proc-root --log -v --version -h --help' valued='-p --port -f --machines -i --valid-ips -l --client-port --legacy-clients -n --interval --advertise --interface --name --label --key-file --network --max-datagram --proc-root --log' ;;
+    'peermon daemon') commands='' options='-p --port -c --collector -f --machines -i --valid-ips -l --client-port --no-discovery --no-tcp --legacy-clients -n --interval -u --user --advertise --interface --name --label --key-file --network --max-datagram --detach --stop --check --proc-root --log -v --version -h --help' valued='-p --port -f --machines -i --valid-ips -l --client-port --legacy-clients -n --interval --advertise --interface --name --label --key-file --network --max-datagram --proc-root --log' ;;
     'peermon query') commands='' options='-n --num --n --all --output --json --fields --sort -I --ip --IP --fold --count --self --at --ago --watch --write --status --health --max-down --checks --wait --check --check-limit -c --cpu -m --mem -r --random --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --exclude-self --max-age --min --strict --seed --explain -p --port --socket --version -h --help' valued='-n --num --n --output --fields --sort --at --ago --write --max-down --check --check-limit --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --max-age --min --seed -p --port --socket' ;;
     'peermon top') commands='' options='--sort --where --pool --gpu --view --group -d --delay --once --readonly --ascii -p --port --socket --version -h --help' valued='--sort --where --pool --gpu --view --group -d --delay -p --port --socket' ;;
     'peermon status') commands='' options='--json -p --port --socket --version -h --help' valued='-p --port --socket' ;;
@@ -51,30 +51,37 @@ _peermon_command() {
     esac
 }
 
-# _peermon_values PLACE: what may stand there, and what stands between several, or before one: `at`.
+# _peermon_values PLACE: sets the candidates for an option or argument. `at` is the character that may precede one.
 _peermon_values() {
     case $1 in
     'peermon dns-update --family') values='4 6 both' ;;
     'peermon query --policy' | 'peermon gpus --policy' | 'peermon ssh --policy' | 'peermon run --policy' | 'peermon workers --policy' | 'peermon ssh-config install --policy' | 'peermon ssh-config print --policy' | 'peermon ssh-config keys --policy' | 'peermon ssh-config forget --policy' | 'peermon connect --policy' | 'peermon mpigen --policy' | 'peermon dns-update --policy') values='balanced cpu mem random classic' ;;
-    'peermon completions ARGUMENT') values='bash zsh fish' ;;
+    'peermon completions ARGUMENT1') values='bash zsh fish' ;;
     'peermon top --sort') values='best name load memory gpus users age' ;;
     'peermon daemon --log') values='error warn info debug' ;;
+    'peermon settings get ARGUMENT1' | 'peermon settings set ARGUMENT1') values='gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot' ;;
     'peermon top --view') values='hosts gpus' ;;
     'peermon history --field') values='load memory gpus users' ;;
     'peermon query --fields') values='name address addresses port state age_seconds load1 pending cores load_per_core memory_available_bytes memory_total_bytes uptime_seconds collector labels version recent_load pressure_cpu_percent pressure_memory_percent pressure_io_percent users console gpus gpus_free gpu_memory_free_bytes gpu_model gpu_trouble gpu_list facts reboot_required throttled swap_used_bytes tmp_free_bytes free user_names drained drain_reason drained_by drained_seconds check failing physical_cores drained_until facts_text facts_error help' at=, ;;
     'peermon mpigen --format') values='openmpi mpich intel slurm pbs hosts deepspeed torchrun ray dask parallel' ;;
     'peermon simulate --system') values='peermon peermon1.1 paper swim scuttlebutt' at=, ;;
     'peermon query --output') values='table names json csv nagios checkmk' ;;
+    'peermon history ARGUMENT1' | 'peermon show ARGUMENT1' | 'peermon gpus ARGUMENT'* | 'peermon ssh -J' | 'peermon drain ARGUMENT'* | 'peermon undrain ARGUMENT'* | 'peermon simulate -n') values=$(_peermon_hosts "${daemon[@]}") ;;
     'peermon query --exclude' | 'peermon gpus --exclude' | 'peermon ssh --exclude' | 'peermon run --exclude' | 'peermon workers --exclude' | 'peermon ssh-config install --exclude' | 'peermon ssh-config prepare --exclude' | 'peermon ssh-config print --exclude' | 'peermon ssh-config keys --exclude' | 'peermon ssh-config forget --exclude' | 'peermon connect --exclude' | 'peermon mpigen --exclude' | 'peermon dns-update --exclude') values=$(_peermon_hosts "${daemon[@]}") at=, ;;
-    'peermon net up ARGUMENT' | 'peermon net down ARGUMENT' | 'peermon net add ARGUMENT' | 'peermon net logs ARGUMENT') values=$(_peermon_ssh_hosts) at=@ ;;
+    'peermon net up ARGUMENT'* | 'peermon net down ARGUMENT'* | 'peermon net add ARGUMENT'* | 'peermon net logs ARGUMENT1') values=$(_peermon_ssh_hosts) at=@ ;;
     'peermon daemon --interface') values=$(ls /sys/class/net) ;;
-    'peermon query --check' | 'peermon query --check-limit' | 'peermon query --where' | 'peermon gpus --where' | 'peermon ssh --where' | 'peermon run --where' | 'peermon workers --where' | 'peermon ssh-config install --where' | 'peermon ssh-config prepare --where' | 'peermon ssh-config print --where' | 'peermon ssh-config keys --where' | 'peermon ssh-config forget --where' | 'peermon connect --where' | 'peermon mpigen --where' | 'peermon dns-update --where' | 'peermon keygen --check') values=$(_peermon_run query --words where "${daemon[@]}") ;;
-    'peermon query --pool' | 'peermon top --pool' | 'peermon gpus --pool' | 'peermon ssh --pool' | 'peermon run --pool' | 'peermon workers --pool' | 'peermon ssh-config install --pool' | 'peermon ssh-config prepare --pool' | 'peermon ssh-config print --pool' | 'peermon ssh-config keys --pool' | 'peermon ssh-config forget --pool' | 'peermon connect --pool' | 'peermon mpigen --pool' | 'peermon dns-update --pool') values=$(_peermon_run query --words pool) ;;
-    'peermon daemon -f' | 'peermon daemon --machines' | 'peermon daemon -i' | 'peermon daemon --valid-ips' | 'peermon daemon --key-file' | 'peermon daemon --proc-root' | 'peermon query --write' | 'peermon query --socket' | 'peermon top --socket' | 'peermon status --socket' | 'peermon serve --seats' | 'peermon serve --socket' | 'peermon history --socket' | 'peermon events --socket' | 'peermon inventory --socket' | 'peermon show --socket' | 'peermon gpus --socket' | 'peermon ssh --socket' | 'peermon ssh -F' | 'peermon ssh -E' | 'peermon run --chdir' | 'peermon run -F' | 'peermon run --socket' | 'peermon workers --chdir' | 'peermon workers -F' | 'peermon workers --socket' | 'peermon ssh-config install --socket' | 'peermon ssh-config prepare -F' | 'peermon ssh-config prepare --socket' | 'peermon ssh-config print --socket' | 'peermon ssh-config keys --socket' | 'peermon ssh-config forget --socket' | 'peermon connect --socket' | 'peermon mpigen ARGUMENT' | 'peermon mpigen --socket' | 'peermon dns-update --key-file' | 'peermon dns-update --local-key' | 'peermon dns-update --socket' | 'peermon drain --socket' | 'peermon undrain --socket' | 'peermon net up -f' | 'peermon net up --file' | 'peermon settings get -f' | 'peermon settings get --file' | 'peermon settings set -f' | 'peermon settings set --file' | 'peermon settings list -f' | 'peermon settings list --file' | 'peermon settings check -f' | 'peermon settings check --file' | 'peermon keygen ARGUMENT' | 'peermon invite --socket' | 'peermon doctor --socket' | 'peermon upgrade-check --socket' | 'peermon simulate --plot') files=yes ;;
+    'peermon query --gpu' | 'peermon top --gpu' | 'peermon gpus --gpu' | 'peermon ssh --gpu' | 'peermon run --gpu' | 'peermon workers --gpu' | 'peermon ssh-config install --gpu' | 'peermon ssh-config prepare --where' | 'peermon ssh-config print --gpu' | 'peermon ssh-config keys --gpu' | 'peermon ssh-config forget --gpu' | 'peermon connect --gpu' | 'peermon mpigen --gpu' | 'peermon dns-update --gpu') values=$(_peermon_run query --words gpu "${daemon[@]}") ;;
+    'peermon top --group') values=$(_peermon_run query --words label "${daemon[@]}") ;;
+    'peermon query --pool' | 'peermon top --pool' | 'peermon gpus --pool' | 'peermon ssh --pool' | 'peermon run --pool' | 'peermon workers --pool' | 'peermon ssh-config install --pool' | 'peermon ssh-config prepare --pool' | 'peermon ssh-config print --pool' | 'peermon ssh-config keys --pool' | 'peermon ssh-config forget --pool' | 'peermon connect --pool' | 'peermon mpigen --pool' | 'peermon dns-update --pool') values=$(_peermon_run query --words pool "${daemon[@]}") ;;
+    'peermon query --check' | 'peermon query --check-limit' | 'peermon query --where' | 'peermon top --where' | 'peermon gpus --where' | 'peermon ssh --where' | 'peermon run --where' | 'peermon workers --where' | 'peermon ssh-config install --where' | 'peermon ssh-config print --where' | 'peermon ssh-config keys --where' | 'peermon ssh-config forget --where' | 'peermon connect --where' | 'peermon mpigen --where' | 'peermon dns-update --where' | 'peermon keygen --check') values=$(_peermon_run query --words where "${daemon[@]}") ;;
+    'peermon query --sort') values=$(_peermon_run query --words where "${daemon[@]}") at=, ;;
+    'peermon ssh ARGUMENT1') [[ $word != *@* ]] || values=$(_peermon_run query --words pool) at=@ ;;
+    'peermon ssh --' | 'peermon run ARGUMENT'* | 'peermon run --' | 'peermon workers ARGUMENT'* | 'peermon workers --') programs=yes ;;
+    'peermon daemon -f' | 'peermon daemon --machines' | 'peermon daemon -i' | 'peermon daemon --valid-ips' | 'peermon daemon --key-file' | 'peermon daemon --proc-root' | 'peermon query --write' | 'peermon query --socket' | 'peermon top --socket' | 'peermon status --socket' | 'peermon serve --seats' | 'peermon serve --socket' | 'peermon history --socket' | 'peermon events --socket' | 'peermon inventory --socket' | 'peermon show --socket' | 'peermon gpus --socket' | 'peermon ssh --socket' | 'peermon ssh -F' | 'peermon ssh -E' | 'peermon run --chdir' | 'peermon run -F' | 'peermon run --socket' | 'peermon workers --chdir' | 'peermon workers -F' | 'peermon workers --socket' | 'peermon ssh-config install --socket' | 'peermon ssh-config prepare -F' | 'peermon ssh-config prepare --socket' | 'peermon ssh-config print --socket' | 'peermon ssh-config keys --socket' | 'peermon ssh-config forget --socket' | 'peermon connect --socket' | 'peermon mpigen ARGUMENT1' | 'peermon mpigen --socket' | 'peermon dns-update --key-file' | 'peermon dns-update --local-key' | 'peermon dns-update --socket' | 'peermon drain --socket' | 'peermon undrain --socket' | 'peermon net up -f' | 'peermon net up --file' | 'peermon settings get -f' | 'peermon settings get --file' | 'peermon settings set -f' | 'peermon settings set --file' | 'peermon settings list -f' | 'peermon settings list --file' | 'peermon settings check -f' | 'peermon settings check --file' | 'peermon keygen ARGUMENT1' | 'peermon invite --socket' | 'peermon doctor --socket' | 'peermon upgrade-check --socket' | 'peermon simulate --plot') files=yes ;;
     esac
 }
 
-# The program that was typed, or the one beside it, or the one in PATH.
+# Runs the peermon next to the program that was typed, or else the one in PATH.
 _peermon_run() {
     local program=${COMP_WORDS[0]/#\~/$HOME}
     program=${program%/*}/peermon
@@ -82,7 +89,7 @@ _peermon_run() {
     timeout 1 "$program" "$@" 2>/dev/null
 }
 
-# Those of the daemon's table; nothing where none answers.
+# Prints the known hosts, or nothing if no daemon answers.
 _peermon_hosts() {
     _peermon_run query --all --output names "$@"
 }
@@ -95,11 +102,12 @@ _peermon_ssh_hosts() {
 
 _peermon() {
     local command='peermon' words=() last=0 word i before='' kept='' option='' place='' daemon=()
-    local commands='' options='' valued='' values='' files='' at=''
-    # bash takes words apart at these.
+    local commands='' options='' valued='' values='' files='' programs='' at='' arguments=0
+    # Rejoin the words that bash split at =, : and @. An @ after a space starts a new word.
     for ((i = 0; i <= COMP_CWORD; i++)); do
         word=${COMP_WORDS[i]}
-        if ((i > 1)) && [[ $word == [=:@]* || (${words[last]} == *[=:@] && $word != -*) ]]; then
+        if ((i > 1)) && [[ $word == [=:]* || ($word == @* && ${COMP_LINE-} == *"${words[last]}@"*) ||
+            (${words[last]} == *[=:@] && $word != -*) ]]; then
             words[last]+=$word
         else
             last=${#words[@]}
@@ -113,7 +121,7 @@ _peermon() {
             case $option in -p | --port | --socket) daemon=("$option" "$word") ;; esac
             option=''
         elif [[ $word == -- ]]; then
-            place=--
+            place=-- arguments=$((last - i - 1))
             break
         elif [[ $word == --port=* || $word == --socket=* ]]; then
             daemon=("$word")
@@ -122,9 +130,11 @@ _peermon() {
         elif [[ " $commands " == *" $word "* ]]; then
             command+=" $word"
             _peermon_command "$command"
+        else
+            arguments=$((arguments + 1))
         fi
     done
-    # What bash replaces is the second argument; what stands before it in the word, it leaves as it is.
+    # Bash replaces only the text in the second argument, and keeps the part of the word before it.
     word=${2-${COMP_WORDS[COMP_CWORD]}}
     [[ $word != [=:]* ]] || word=''
     kept=${words[last]%"$word"}
@@ -138,14 +148,21 @@ _peermon() {
     elif [[ $word == -* ]]; then
         values=$options
     else
-        place=ARGUMENT values=$commands
+        place=ARGUMENT$((arguments + 1)) values=$commands
     fi
     _peermon_values "$command $place"
     if [[ $at && $word == *"$at"* ]]; then
         before+=${word%"$at"*}$at word=${word##*"$at"}
     fi
     COMPREPLY=()
-    # bash has its own way with files; it can be asked for where a person types.
+    if [[ $programs ]]; then
+        if ((arguments == 0)) && [[ $word != */* ]]; then
+            mapfile -t COMPREPLY < <(compgen -c -- "$word" | sort -u)
+            return
+        fi
+        files=yes
+    fi
+    # In an interactive shell, leave file names to readline, which also quotes them.
     if [[ $files ]] && compopt -o default 2>/dev/null; then
         return
     fi

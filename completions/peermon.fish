@@ -1,5 +1,5 @@
-# Those of the daemon's table; nothing where none answers.
-function __peermon_hosts
+# Queries the daemon that the command line selects. Prints nothing if it does not answer.
+function __peermon_query
     set -l daemon
     set -l words (commandline -opc)
     for i in (seq (count $words))
@@ -10,7 +10,25 @@ function __peermon_hosts
                 set daemon $words[$i]
         end
     end
-    timeout 1 peermon query --all --output names $daemon 2>/dev/null
+    timeout 1 peermon query $argv $daemon 2>/dev/null
+end
+
+function __peermon_hosts
+    __peermon_query --all --output names
+end
+
+# [USER]@POOL
+function __peermon_target
+    set -l user (commandline -ct | string match -r '^.*@')
+    printf '%s\n' $user(__peermon_query --words pool)
+end
+
+# Completes the words after -- as a command line of their own.
+function __peermon_command
+    set -l words (commandline -opc)
+    set -l separator (contains -i -- -- $words); or return
+    set -e words[1..$separator]
+    complete -C (string join -- ' ' (string escape -- $words) (commandline -ct))
 end
 
 function __peermon_ssh_hosts
@@ -18,7 +36,7 @@ function __peermon_ssh_hosts
     printf '%s\n' "$user"(timeout 1 peermon net hosts 2>/dev/null; __peermon_hosts; __fish_print_hostnames)
 end
 
-# __peermon_list COMMAND…: what it prints, behind what stands before the last comma.
+# __peermon_list COMMAND…: prefixes its output with the list items that are already typed.
 function __peermon_list
     set -l before (commandline -ct | string replace -r '^--[^=]*=' '' | string match -r '^.*,')
     printf '%s\n' "$before"($argv)
@@ -104,6 +122,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-discovery 
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-tcp -d 'Serve clients through the Unix socket only'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s u -l user -d 'Run a private network as the current user, configured in ~/.config/peermon'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l detach -d 'Start in the background and return when the daemon is ready'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l stop -d 'Stop your private daemon on this host; requires --user'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l check -d 'Check the configuration and exit'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s v -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s h -l help -d 'Print help (see more with \'--help\')'
@@ -115,16 +134,18 @@ csv\t''
 nagios\t''
 checkmk\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Select columns, such as name,load; \'help\' lists them' -r -f -a "(__peermon_list printf '%s\\n' name address addresses port state age_seconds load1 pending cores load_per_core memory_available_bytes memory_total_bytes uptime_seconds collector labels version recent_load pressure_cpu_percent pressure_memory_percent pressure_io_percent users console gpus gpus_free gpu_memory_free_bytes gpu_model gpu_trouble gpu_list facts reboot_required throttled swap_used_bytes tmp_free_bytes free user_names drained drain_reason drained_by drained_seconds check failing physical_cores drained_until facts_text facts_error help)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f -a "(__peermon_list __peermon_query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Repeat every INTERVAL [default: 2s]; with --json, print one object per line' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty; with --watch, keep the file up to date' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-down -d 'With --output nagios or checkmk, warn if more than N hosts are down [default: 5% of the hosts]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l words -d 'List field or pool names for shell completion' -r -f -a "where\t''
-pool\t''"
+pool\t''
+label\t''
+gpu\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l wait -d 'Wait until enough hosts are eligible, for at most DURATION, such as 1h30m' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l check -d 'Exit 0 if this host matches EXPR, otherwise 4' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l check-limit -d 'Exit 0 if this host matches EXPR, otherwise 1, even on errors (for parallel --limit)' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l check -d 'Exit 0 if this host matches EXPR, otherwise 4' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l check-limit -d 'Exit 0 if this host matches EXPR, otherwise 1, even on errors (for parallel --limit)' -r -f -a "(__peermon_query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
@@ -133,9 +154,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -167,12 +188,12 @@ memory\t''
 gpus\t''
 users\t''
 age\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l where -d 'Show only hosts that match EXPR, such as \'gpus_free >= 2\'' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l pool -d 'Show only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l gpu -d 'Show only hosts with these GPUs free: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l where -d 'Show only hosts that match EXPR, such as \'gpus_free >= 2\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l pool -d 'Show only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l gpu -d 'Show only hosts with these GPUs free: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l view -d 'Start in this view' -r -f -a "hosts\t''
 gpus\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l group -d 'Group hosts by this label' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l group -d 'Group hosts by this label' -r -f -a "(__peermon_query --words label)"
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s d -l delay -d 'Refresh at this interval' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
@@ -236,8 +257,8 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -245,7 +266,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l min -d 'Fail if
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l gpu -d 'List only GPUs of this model or size, free or not, such as a100 or 24G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l gpu -d 'List only GPUs of this model or size, free or not, such as a100 or 24G' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l free -d 'List only free GPUs'
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l json -d 'Print JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
@@ -267,9 +288,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -282,7 +303,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s o -d 'Set an ssh
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s L -d 'Forward a local port' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s R -d 'Forward a remote port' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s D -d 'Open a SOCKS proxy' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s J -d 'Jump through other hosts' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s J -d 'Jump through other hosts' -r -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s F -d 'Use FILE as the ssh configuration' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s E -d 'Log to a file' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l ssh-arg -d 'Pass one more argument to ssh; may be repeated' -r -f
@@ -330,9 +351,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -370,9 +391,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -411,9 +432,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -458,9 +479,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -486,9 +507,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -512,9 +533,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -539,9 +560,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand connect" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand connect" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand connect" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -580,9 +601,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -627,9 +648,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -718,7 +739,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_see
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l check -d 'Check that these key files are valid and private and have a key in common' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l check -d 'Check that these key files are valid and private and have a key in common' -r -f -a "(__peermon_query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand invite" -l uses -d 'Allow N hosts to join with the code' -r -f
@@ -745,7 +766,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l socket
 complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l json -d 'Print the versions and their hosts as JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -s n -d 'Simulate this many hosts (2 to 16,384)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -s n -d 'Simulate this many hosts (2 to 16,384)' -r -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l interval -d 'Set the report interval' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l hours -d 'Run for this many hours of virtual time' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l loss -d 'Drop this percentage of datagrams' -r -f
@@ -763,7 +784,19 @@ complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l version -d 
 complete -c peermon -n "__fish_peermon_using_subcommand simulate" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand demo" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand demo" -s h -l help -d 'Print help'
+complete -c peermon -n "__fish_peermon_using_subcommand history" -f -a "(__peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand show" -f -a "(__peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -f -a "(__peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -f -a "(__peermon_target)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -f -a "(__peermon_command)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -a "(__peermon_command)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -a "(__peermon_command)"
+complete -c peermon -n "__fish_peermon_using_subcommand drain" -f -a "(__peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand undrain" -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -f -a "(__peermon_ssh_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
+complete -c peermon -n "__fish_peermon_using_subcommand completions" -f -a "bash zsh fish"

@@ -1,24 +1,28 @@
-# Completion for bash of smarterSSH; made from the parser's definitions by tests/it/completion_files.rs.
+# Bash completion for smarterSSH, generated from the parser's definitions by tests/it/completion_files.rs.
 
-# _smarterSSH_command COMMAND: what may follow it, and which of its options want a value.
+# _smarterSSH_command COMMAND: sets its subcommands, its options, and the options that take a value.
 _smarterSSH_command() {
     case $1 in
     'smarterSSH') commands='' options='-i --info -n --num --n -v --verbose -I --ip --IP --print --no-probe --no-pending --wait --sticky --back --gpu-uuid -c --cpu -m --mem -r --random --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --exclude-self --max-age --min --strict --seed --explain -p --port --socket -l -o -L -R -D -J -F -E -A -X -Y -t -T -N -f -C -4 -6 --ssh-arg --version -h --help' valued='-n --num --n --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --max-age --min --seed -p --port --socket -l -o -L -R -D -J -F -E --ssh-arg' ;;
     esac
 }
 
-# _smarterSSH_values PLACE: what may stand there, and what stands between several, or before one: `at`.
+# _smarterSSH_values PLACE: sets the candidates for an option or argument. `at` is the character that may precede one.
 _smarterSSH_values() {
     case $1 in
     'smarterSSH --policy') values='balanced cpu mem random classic' ;;
+    'smarterSSH -J') values=$(_smarterSSH_hosts "${daemon[@]}") ;;
     'smarterSSH --exclude') values=$(_smarterSSH_hosts "${daemon[@]}") at=, ;;
+    'smarterSSH --gpu') values=$(_smarterSSH_run query --words gpu "${daemon[@]}") ;;
+    'smarterSSH --pool') values=$(_smarterSSH_run query --words pool "${daemon[@]}") ;;
     'smarterSSH --where') values=$(_smarterSSH_run query --words where "${daemon[@]}") ;;
-    'smarterSSH --pool') values=$(_smarterSSH_run query --words pool) ;;
+    'smarterSSH ARGUMENT1') [[ $word != *@* ]] || values=$(_smarterSSH_run query --words pool) at=@ ;;
+    'smarterSSH --') programs=yes ;;
     'smarterSSH --socket' | 'smarterSSH -F' | 'smarterSSH -E') files=yes ;;
     esac
 }
 
-# The program that was typed, or the one beside it, or the one in PATH.
+# Runs the peermon next to the program that was typed, or else the one in PATH.
 _smarterSSH_run() {
     local program=${COMP_WORDS[0]/#\~/$HOME}
     program=${program%/*}/peermon
@@ -26,7 +30,7 @@ _smarterSSH_run() {
     timeout 1 "$program" "$@" 2>/dev/null
 }
 
-# Those of the daemon's table; nothing where none answers.
+# Prints the known hosts, or nothing if no daemon answers.
 _smarterSSH_hosts() {
     _smarterSSH_run query --all --output names "$@"
 }
@@ -39,11 +43,12 @@ _smarterSSH_ssh_hosts() {
 
 _smarterSSH() {
     local command='smarterSSH' words=() last=0 word i before='' kept='' option='' place='' daemon=()
-    local commands='' options='' valued='' values='' files='' at=''
-    # bash takes words apart at these.
+    local commands='' options='' valued='' values='' files='' programs='' at='' arguments=0
+    # Rejoin the words that bash split at =, : and @. An @ after a space starts a new word.
     for ((i = 0; i <= COMP_CWORD; i++)); do
         word=${COMP_WORDS[i]}
-        if ((i > 1)) && [[ $word == [=:@]* || (${words[last]} == *[=:@] && $word != -*) ]]; then
+        if ((i > 1)) && [[ $word == [=:]* || ($word == @* && ${COMP_LINE-} == *"${words[last]}@"*) ||
+            (${words[last]} == *[=:@] && $word != -*) ]]; then
             words[last]+=$word
         else
             last=${#words[@]}
@@ -57,7 +62,7 @@ _smarterSSH() {
             case $option in -p | --port | --socket) daemon=("$option" "$word") ;; esac
             option=''
         elif [[ $word == -- ]]; then
-            place=--
+            place=-- arguments=$((last - i - 1))
             break
         elif [[ $word == --port=* || $word == --socket=* ]]; then
             daemon=("$word")
@@ -66,9 +71,11 @@ _smarterSSH() {
         elif [[ " $commands " == *" $word "* ]]; then
             command+=" $word"
             _smarterSSH_command "$command"
+        else
+            arguments=$((arguments + 1))
         fi
     done
-    # What bash replaces is the second argument; what stands before it in the word, it leaves as it is.
+    # Bash replaces only the text in the second argument, and keeps the part of the word before it.
     word=${2-${COMP_WORDS[COMP_CWORD]}}
     [[ $word != [=:]* ]] || word=''
     kept=${words[last]%"$word"}
@@ -82,14 +89,21 @@ _smarterSSH() {
     elif [[ $word == -* ]]; then
         values=$options
     else
-        place=ARGUMENT values=$commands
+        place=ARGUMENT$((arguments + 1)) values=$commands
     fi
     _smarterSSH_values "$command $place"
     if [[ $at && $word == *"$at"* ]]; then
         before+=${word%"$at"*}$at word=${word##*"$at"}
     fi
     COMPREPLY=()
-    # bash has its own way with files; it can be asked for where a person types.
+    if [[ $programs ]]; then
+        if ((arguments == 0)) && [[ $word != */* ]]; then
+            mapfile -t COMPREPLY < <(compgen -c -- "$word" | sort -u)
+            return
+        fi
+        files=yes
+    fi
+    # In an interactive shell, leave file names to readline, which also quotes them.
     if [[ $files ]] && compopt -o default 2>/dev/null; then
         return
     fi

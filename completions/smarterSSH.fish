@@ -1,5 +1,5 @@
-# Those of the daemon's table; nothing where none answers.
-function __peermon_hosts
+# Queries the daemon that the command line selects. Prints nothing if it does not answer.
+function __peermon_query
     set -l daemon
     set -l words (commandline -opc)
     for i in (seq (count $words))
@@ -10,7 +10,25 @@ function __peermon_hosts
                 set daemon $words[$i]
         end
     end
-    timeout 1 peermon query --all --output names $daemon 2>/dev/null
+    timeout 1 peermon query $argv $daemon 2>/dev/null
+end
+
+function __peermon_hosts
+    __peermon_query --all --output names
+end
+
+# [USER]@POOL
+function __peermon_target
+    set -l user (commandline -ct | string match -r '^.*@')
+    printf '%s\n' $user(__peermon_query --words pool)
+end
+
+# Completes the words after -- as a command line of their own.
+function __peermon_command
+    set -l words (commandline -opc)
+    set -l separator (contains -i -- -- $words); or return
+    set -e words[1..$separator]
+    complete -C (string join -- ' ' (string escape -- $words) (commandline -ct))
 end
 
 function __peermon_ssh_hosts
@@ -18,7 +36,7 @@ function __peermon_ssh_hosts
     printf '%s\n' "$user"(timeout 1 peermon net hosts 2>/dev/null; __peermon_hosts; __fish_print_hostnames)
 end
 
-# __peermon_list COMMAND…: what it prints, behind what stands before the last comma.
+# __peermon_list COMMAND…: prefixes its output with the list items that are already typed.
 function __peermon_list
     set -l before (commandline -ct | string replace -r '^--[^=]*=' '' | string match -r '^.*,')
     printf '%s\n' "$before"($argv)
@@ -35,9 +53,9 @@ classic\t''"
 complete -c smarterSSH -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c smarterSSH -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c smarterSSH -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c smarterSSH -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c smarterSSH -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c smarterSSH -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c smarterSSH -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
+complete -c smarterSSH -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c smarterSSH -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
 complete -c smarterSSH -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c smarterSSH -l cores -d 'Require at least N cores' -r -f
 complete -c smarterSSH -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -50,7 +68,7 @@ complete -c smarterSSH -s o -d 'Set an ssh_config(5) option, such as Port=2222' 
 complete -c smarterSSH -s L -d 'Forward a local port' -r -f
 complete -c smarterSSH -s R -d 'Forward a remote port' -r -f
 complete -c smarterSSH -s D -d 'Open a SOCKS proxy' -r -f
-complete -c smarterSSH -s J -d 'Jump through other hosts' -r -f
+complete -c smarterSSH -s J -d 'Jump through other hosts' -r -f -a "(__peermon_hosts)"
 complete -c smarterSSH -s F -d 'Use FILE as the ssh configuration' -r -F
 complete -c smarterSSH -s E -d 'Log to a file' -r -F
 complete -c smarterSSH -l ssh-arg -d 'Pass one more argument to ssh; may be repeated' -r -f
@@ -81,3 +99,5 @@ complete -c smarterSSH -s 4 -d 'Use IPv4 only'
 complete -c smarterSSH -s 6 -d 'Use IPv6 only'
 complete -c smarterSSH -l version -d 'Print the version'
 complete -c smarterSSH -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c smarterSSH -f -a "(__peermon_target)"
+complete -c smarterSSH -f -a "(__peermon_command)"
