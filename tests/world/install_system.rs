@@ -239,10 +239,11 @@ fn only_system_keys_are_readable_by_daemon_group() {
 #[test]
 fn install_options_are_saved_and_applied() {
     let Some(machine) = fresh_machine() else { return };
-    let options = "--open --port 2288 --client-port 2981 --interval 0.5 --collector --join 127.0.0.1:2300 --join=localhost --join '[fd00::1]:1288'";
+    machine.stdout_of("echo '10.9.8.200 n1.lab' >/mnt/hosts && mount --bind /mnt/hosts /etc/hosts");
+    let options = "--open --port 2288 --client-port 2981 --interval 0.5 --collector --join 127.0.0.1:2300 --join=n1.lab --join '[fd00::1]:1288'";
     let Outcome { stdout, stderr, code } = install(&machine, options);
     assert_eq!(code, Some(0), "{stderr}");
-    check_contains(&stderr, &["no response yet from 127.0.0.1:2300 localhost [fd00::1]:1288"]);
+    check_contains(&stderr, &["no response yet from 127.0.0.1:2300 n1.lab [fd00::1]:1288"]);
     check_contains(&stdout, &["ada   collector ", "--join 10.9.8.7:2288 --port 2288\n"]);
     let status = machine.stdout_of("peermon query --status --json");
     check_contains(&status, &[r#""port":2288"#, r#""interval_seconds":0.5"#]);
@@ -250,9 +251,9 @@ fn install_options_are_saved_and_applied() {
     let expected = "[gossip]\ninterval = 0.5\nport = 2288\nrequire_key = false\n[host]\ncollector = true\n[client]\nport = 2981\n[choose]\n";
     assert_eq!(settings().trim_start(), expected);
     let seeds = machine.stdout_of("grep -v '^#' /etc/peermon/machines.txt");
-    assert_eq!(seeds, "127.0.0.1:2300\nlocalhost\n[fd00::1]:1288\n");
+    assert_eq!(seeds, "127.0.0.1:2300\nn1.lab\n[fd00::1]:1288\n");
     // Reinstalling with another interval changes only that setting.
-    assert_eq!(install(&machine, "--interval 1 --join localhost").code, Some(0));
+    assert_eq!(install(&machine, "--interval 1 --join n1.lab").code, Some(0));
     assert_eq!(settings().trim_start(), expected.replace("0.5", "1"));
     assert_eq!(machine.stdout_of("grep -v '^#' /etc/peermon/machines.txt"), seeds);
     check_contains(&machine.stdout_of("peermon query --status --json"), &[r#""interval_seconds":1"#]);

@@ -83,7 +83,7 @@ struct ShellFixture {
 
 impl ShellFixture {
     fn new(daemon: Option<FakeDaemon>) -> Self {
-        let sandbox = Sandbox::new().with_settings("[pool]\nbig = 'cores > 4'\n");
+        let sandbox = Sandbox::new().with_settings("[pool.big]\nwhere = 'cores > 4'\n");
         let home = sandbox.home.path();
         fs::write(home.join("hostfile"), "").unwrap();
         fs::create_dir(home.join("bin")).unwrap();

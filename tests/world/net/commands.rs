@@ -42,13 +42,15 @@ fn drain_and_doctor_find_the_private_network() {
 
 #[test]
 fn saved_network_is_used_only_as_last_resort() {
-    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    // The shared home directory holds the ssh key that `run` needs.
+    let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
     lab.stdout_as("ada", "peermon net up node1 node2");
     let on_node1 = |line: &str| lab.run_as("ada", &format!("ssh node1 '{}'", line.replace("peermon", EXECUTABLE)));
     let outcome = on_node1("peermon query --all --count");
     assert_eq!((outcome.stdout.as_str(), outcome.stderr.as_str()), ("2\n", ""));
     assert!(on_node1("peermon doctor").stdout.contains("22728.sock"));
-    assert_eq!(on_node1("peermon run --exclude node1 -- uname -n").stdout, "node2\n");
+    let job = on_node1("peermon run --no-wait --exclude node1 -- uname -n");
+    assert_eq!(job.stdout, "node2\n", "{job:?}");
     let on_terminal = on_node1(r#"script -qec "peermon query" /dev/null"#).stdout;
     assert_eq!(on_terminal.matches("using your network from 'peermon net up'").count(), 1, "{on_terminal}");
 

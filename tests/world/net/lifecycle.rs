@@ -150,7 +150,8 @@ fn up_replaces_other_build_of_same_version() {
         let upgraded = daemons();
         for (host, pids) in (1..).zip(&upgraded) {
             assert!(pids.len() == 1 && *pids != original[host - 1], "{original:?} {upgraded:?}");
-            let compare = format!("cmp /mnt/peermon {NET_DIR}/bin/peermon && cmp /mnt/peermon /proc/{}/exe", pids[0]);
+            let pid = pids[0].split(' ').next().unwrap();
+            let compare = format!("cmp /mnt/peermon {NET_DIR}/bin/peermon && cmp /mnt/peermon /proc/{pid}/exe");
             lab.stdout_on(host, &compare);
         }
         lab.stdout_as("ada", "peermon net up");
