@@ -82,7 +82,9 @@ fn with_case_insensitive_values(command: clap::Command) -> clap::Command {
 /// Adds `--version` to `command` and all its subcommands.
 fn with_version(command: clap::Command, program: &'static str) -> clap::Command {
     let has_version = command.get_arguments().any(|argument| argument.get_id() == "version");
-    let command = command.version(env!("CARGO_PKG_VERSION")).display_name(program).disable_version_flag(true);
+    // Released versions of `net up` parse the output of `-v`, so only `--version` adds the commit.
+    let command = command.version(env!("CARGO_PKG_VERSION")).long_version(env!("PEERMON_LONG_VERSION"));
+    let command = command.display_name(program).disable_version_flag(true);
     let command = command.mut_subcommands(|subcommand| with_version(subcommand, program));
     let version =
         Arg::new("version").long("version").action(ArgAction::Version).help("Print the version").help_heading(None);

@@ -256,7 +256,7 @@ fn no_arguments_prints_usage_and_exits_2() {
 #[test]
 fn help_and_version_go_to_stdout() {
     let version = format!("peermon {}\n", env!("CARGO_PKG_VERSION"));
-    for arguments in ["-v", "-V", "--version", "daemon -v", "-v -c"] {
+    for arguments in ["-v", "-V", "daemon -v", "-v -c"] {
         let outcome = Sandbox::new().run(arguments);
         assert_eq!(outcome, Outcome { stdout: version.clone(), stderr: String::new(), code: Some(0) }, "{arguments}");
     }
@@ -313,7 +313,9 @@ fn all_commands_support_version_and_help() {
     for name in ["smarterSSH", "autoMPIgen"] {
         symlink(binary(), sandbox.home.path().join(name)).unwrap();
     }
-    let version = env!("CARGO_PKG_VERSION");
+    let long_version = sandbox.run("--version").stdout.strip_prefix("peermon ").unwrap().to_owned();
+    let commit = long_version.strip_prefix(env!("CARGO_PKG_VERSION")).unwrap();
+    assert!(commit == "\n" || commit.starts_with(" (") && commit.ends_with(")\n"), "{long_version}");
     let run = |command_line: &str| {
         let (name, arguments) = command_line.split_once(' ').unwrap();
         let program = if name == "peermon" { binary() } else { sandbox.home.path().join(name) };
@@ -333,7 +335,7 @@ fn all_commands_support_version_and_help() {
         ("peermon doctor --version", "peermon"),
         ("peermon demo --version", "peermon"),
     ] {
-        let expected = Outcome { stdout: format!("{name} {version}\n"), stderr: String::new(), code: Some(0) };
+        let expected = Outcome { stdout: format!("{name} {long_version}"), stderr: String::new(), code: Some(0) };
         assert_eq!(run(command_line), expected, "{command_line}");
     }
     for (command_line, usage) in [

@@ -48,7 +48,7 @@ fn wheel_installs_executables_library_and_man_pages() {
     let dir = tempfile::tempdir().unwrap();
     let bin = create_venv(dir.path());
     run(bin.join("pip"), &["install", "--quiet", "--no-index", wheel.to_str().unwrap()]);
-    assert_eq!(run(bin.join("peermon"), &["--version"]), format!("peermon {VERSION}\n"));
+    assert_eq!(run(bin.join("peermon"), &["-v"]), format!("peermon {VERSION}\n"));
     assert_eq!(run(bin.join("peermon"), &["completions", "bash"]).matches("\ncomplete ").count(), 3);
     for (name, command) in [("smarterSSH", "ssh"), ("autoMPIgen", "mpigen")] {
         let help = run(bin.join("peermon"), &[command, "--help"]);
@@ -101,12 +101,12 @@ fn portable_deb_installs_on_old_and_current_debian() {
     let Some(guest) = Guest::debian_11() else { return };
     guest.copy_in(&deb, "/root/peermon.deb");
     guest.run("dpkg --install /root/peermon.deb 2>&1");
-    assert_eq!(guest.run("peermon --version"), format!("peermon {VERSION}\n"));
+    assert_eq!(guest.run("peermon -v"), format!("peermon {VERSION}\n"));
     assert_eq!(guest.run("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     fs::copy(&deb, machine.path("/mnt/peermon.deb")).unwrap();
     machine.stdout_of("dpkg --no-triggers --install /mnt/peermon.deb 2>&1");
-    assert_eq!(machine.stdout_of("peermon --version"), format!("peermon {VERSION}\n"));
+    assert_eq!(machine.stdout_of("peermon -v"), format!("peermon {VERSION}\n"));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn archive_runs_in_place_and_installs_without_rust() {
     fs::copy(&archive, machine.path("/mnt/peermon.tar.gz")).unwrap();
     machine.stdout_of("rm /mnt/peermon && mkdir /mnt/new && tar -C /mnt/new -xzf /mnt/peermon.tar.gz");
     let dir = format!("/mnt/new/peermon-{VERSION}-x86_64-linux-gnu");
-    assert_eq!(machine.stdout_of(&format!("{dir}/bin/peermon --version")), format!("peermon {VERSION}\n"));
+    assert_eq!(machine.stdout_of(&format!("{dir}/bin/peermon -v")), format!("peermon {VERSION}\n"));
     check_contains(&machine.stdout_of(&format!("{dir}/bin/smarterSSH --help")), &["Usage: smarterSSH"]);
     for file in ["INSTALL", "completions/_peermon", "packaging/man/peermon.1", "docs/admin.md"] {
         assert!(machine.path(&dir).join(file).is_file(), "{file}");
@@ -150,7 +150,7 @@ fn check_role(file: &Path) {
     machine.stdout_of("cmp /mnt/key /etc/peermon/gossip.key");
     assert_eq!(machine.stdout_of("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
     assert_eq!(machine.stdout_of("cat /etc/peermon/machines.txt"), "first.lab\nsecond.lab\n");
-    assert_eq!(machine.stdout_of("peermon --version"), format!("peermon {VERSION}\n"));
+    assert_eq!(machine.stdout_of("peermon -v"), format!("peermon {VERSION}\n"));
     let second_run = run_playbook();
     assert!(
         second_run.contains("changed=0") && second_run.contains("failed=0") && !second_run.contains(reload_handler),

@@ -81,10 +81,7 @@ fn check_runs_in_qemu(triple: &str) {
     let Some(machine) = Machine::new("ada") else { return };
     fs::copy(executable, machine.path("/mnt/arm")).unwrap();
     let qemu_command = "qemu-aarch64-static -L /usr/aarch64-linux-gnu /mnt/arm";
-    assert_eq!(
-        machine.stdout_of(&format!("{qemu_command} --version")),
-        format!("peermon {}\n", env!("CARGO_PKG_VERSION"))
-    );
+    assert_eq!(machine.stdout_of(&format!("{qemu_command} -v")), format!("peermon {}\n", env!("CARGO_PKG_VERSION")));
     machine.stdout_of(&format!("{qemu_command} keygen /mnt/key && {qemu_command} keygen --check /mnt/key"));
     machine.stdout_of(&format!("{qemu_command} daemon --user >/tmp/log 2>&1 &"));
     let query_script =

@@ -146,8 +146,8 @@ for path in sys.argv[1:]:
 #[test]
 fn library_version_matches_crate_version() {
     let project = fs::read_to_string(package_dir().join("pyproject.toml")).unwrap();
-    // PEP 440 spells 2.0.0-dev as 2.0.0.dev0.
-    let version = env!("CARGO_PKG_VERSION").replace("-dev", ".dev0");
+    // PEP 440 spells 2.1.0-rc.1 as 2.1.0rc1.
+    let version = env!("CARGO_PKG_VERSION").replace("-rc.", "rc");
     assert!(project.contains(&format!("\nversion = \"{version}\"\n")), "{version} is not in {project}");
 }
 

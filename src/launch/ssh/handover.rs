@@ -111,7 +111,7 @@ fn bash_reads_startup_file() -> bool {
 }
 
 fn version_line() -> String {
-    format!("peermon {}\n", env!("CARGO_PKG_VERSION"))
+    format!("peermon {}\n", env!("PEERMON_LONG_VERSION"))
 }
 
 /// Returns the output of `command`, run as ssh would run a ProxyCommand.

@@ -341,7 +341,7 @@ fn help_and_version_print_to_stdout() {
             let stdout = String::from_utf8(output.stdout).unwrap();
             assert!(output.status.success() && output.stderr.is_empty(), "{args:?}");
             assert!(
-                stdout.starts_with("peermon") && stdout.trim_end().ends_with(env!("CARGO_PKG_VERSION")),
+                stdout.starts_with("peermon") && stdout.split_whitespace().nth(1) == Some(env!("CARGO_PKG_VERSION")),
                 "{stdout}"
             );
         }
