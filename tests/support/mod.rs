@@ -1,12 +1,17 @@
-//! Helpers shared by several test targets: sandboxed commands, a fake daemon, host table rows, and skipping of tests
-//! that cannot run on this machine.
+//! Helpers shared by several test targets: sandboxed commands, real and fake daemons, a stand-in for ssh, polling, host
+//! table rows, and skipping of tests that cannot run on this machine.
 #![allow(dead_code, reason = "each target uses some of it")]
 
 pub mod command;
+pub mod daemon;
 pub mod fake_daemon;
+pub mod local_ssh;
 pub mod nvml;
+pub mod ports;
+pub mod process;
 pub mod python;
 pub mod rows;
 pub mod skip;
 pub mod troubled_lab;
 pub mod trusted;
+pub mod wait;

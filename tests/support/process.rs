@@ -1,0 +1,36 @@
+//! A child process that does not outlive its test.
+
+use std::process::Child;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::wait::eventually;
+
+/// A child process that is terminated when dropped.
+#[derive(Debug)]
+pub struct Process(pub Child);
+
+impl Process {
+    pub fn signal(&self, signal: Signal) {
+        let _ = kill(Pid::from_raw(self.0.id().cast_signed()), signal);
+    }
+
+    /// Waits for the process to exit, and returns its exit code.
+    #[track_caller]
+    pub fn wait(&mut self) -> Option<i32> {
+        eventually(|| self.0.try_wait().unwrap().ok_or_else(|| "the process is still running".to_owned())).code()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The id of a process that has been reaped may already belong to another one.
+        if matches!(self.0.try_wait(), Ok(None)) {
+            self.signal(Signal::SIGTERM);
+            // A test may have stopped it.
+            self.signal(Signal::SIGCONT);
+            let _ = self.0.wait();
+        }
+    }
+}
