@@ -17,7 +17,10 @@ use peermon::wire::client::{decode_reply, decode_request, encode_reply, encode_r
 use crate::command::{Outcome, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon};
 use crate::fixture::{self, cbor, extends, from_hex, read_frame, to_frame, to_hex};
-use crate::host::{Host, Process, eventually};
+use crate::host;
+use crate::support::daemon::Host;
+use crate::support::process::Process;
+use crate::support::wait::eventually;
 
 /// Commands whose output depends only on their one reply, and the files that hold it.
 const PRINTED: &[(&str, &str)] = &[("query --all --json", "query.json"), ("query --status --json", "status.json")];
@@ -179,7 +182,7 @@ fn client_recognises_unknown_request_refusals() {
     let released = fixture::releases().map(|release| from_hex(&fixture::read(&release.join("unknown-request.hex"))));
     for refusal in released.chain([send(&host.socket(), UNKNOWN_REQUEST)]) {
         let host = Host::running();
-        host.install_ssh("");
+        host::install_recording_ssh(&host, "");
         let text = format!("{:?}", cbor(&refusal));
         proxy(&host, move |request| (frame_type(request) == HOLD).then(|| refusal.clone()));
         let mut job = host.job_command("run --no-probe --gpu 1 -- printenv CUDA_VISIBLE_DEVICES");
@@ -225,7 +228,7 @@ pub fn record(directory: &Path) {
 /// Records the sensor, a job that holds the only GPU and a job that waits for it.
 fn record_holds(lines: &mut Vec<String>) {
     let host = Host::running();
-    host.install_ssh("");
+    host::install_recording_ssh(&host, "");
     host.wait_for("query --gpu 1", "node1");
     let traffic = proxy(&host, |_| None);
     let spawn = |arguments: &str| {

@@ -8,7 +8,10 @@ use crate::command::run_against;
 use crate::fake_daemon::{Behavior, FakeDaemon};
 use crate::fixture::{self, from_hex, to_hex};
 use crate::frames;
-use crate::host::{Host, Process, eventually};
+use crate::host;
+use crate::support::daemon::Host;
+use crate::support::process::Process;
+use crate::support::wait::eventually;
 
 /// One idle GPU, which a job reserves, then a busy one, a broken one and one with two MIG instances.
 const GPUS: &str = "gpu NVIDIA_H100_80GB_HBM3 81559 0 0 0 0
@@ -21,16 +24,16 @@ mig NVIDIA_A100-SXM4-40GB_MIG_1g.5gb 4864 9 0 1 0
 
 /// Starts a daemon with those GPUs, and a job that holds the idle one.
 fn start() -> (Process, Host) {
-    let mut host = Host::new();
+    let mut host = host::stopped();
     host.write("proc/nvml", GPUS);
     host.write(".config/peermon/peermon.toml", "[host]\nshare_users = true\n");
     host.start("node1");
-    host.install_ssh("");
+    host::install_recording_ssh(&host, "");
     // A job on a host with MIG instances looks up the UUID of its GPU.
     host.sandbox.write_script("bin/nvidia-smi", "echo 'GPU 0: NVIDIA H100 80GB HBM3 (UUID: GPU-0)'");
     host.wait_for("query --gpu 1", "node1");
     let job = Process(host.job_command("run --no-probe --gpu 1 -- cat").stdin(Stdio::piped()).spawn().unwrap());
-    eventually(|| host.has_sent("reports", "Started").then_some(()).ok_or("the job did not start".into()));
+    eventually(|| host::has_sent(&host, "reports", "Started").then_some(()).ok_or("the job did not start".into()));
     host.wait_for("gpus", "reserved");
     (job, host)
 }

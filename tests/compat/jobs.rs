@@ -12,7 +12,10 @@ use ciborium::Value;
 use nix::sys::signal::Signal;
 
 use crate::fixture::{self, cbor, extends, from_hex, read_frame, to_frame, to_hex};
-use crate::host::{Host, Process, eventually};
+use crate::host;
+use crate::support::daemon::Host;
+use crate::support::process::Process;
+use crate::support::wait::eventually;
 
 #[derive(Clone, Copy)]
 struct Scenario {
@@ -170,10 +173,10 @@ fn compare(new: &[Value], old: &[Value]) -> Result<(), String> {
 }
 
 fn start_host(scenario: &Scenario, login: &str) -> Host {
-    let mut host = Host::new();
+    let mut host = host::stopped();
     host.write(".config/peermon/peermon.toml", format!("[host]\nshare_presence = {}\n", scenario.name == CONSOLE));
     host.start("node1");
-    host.install_ssh(login);
+    host::install_recording_ssh(&host, login);
     if scenario.arguments.contains("--gpu") {
         host.wait_for("query --gpu 1", "node1");
     }
@@ -201,7 +204,7 @@ fn run_caller(host: &Host, scenario: &Scenario, before_end: impl FnOnce()) -> St
         eventually(|| condition().then_some(()).ok_or_else(|| format!("{}{}", text("stdout"), text("stderr"))));
     };
     if let Some(trigger) = scenario.trigger {
-        wait_until(&|| host.has_sent("orders", "EndOfInput"));
+        wait_until(&|| host::has_sent(host, "orders", "EndOfInput"));
         match trigger {
             Trigger::Terminate => caller.signal(Signal::SIGTERM),
             Trigger::Control(line) => stdin.as_mut().unwrap().write_all(line.as_bytes()).unwrap(),
@@ -211,7 +214,7 @@ fn run_caller(host: &Host, scenario: &Scenario, before_end: impl FnOnce()) -> St
     before_end();
     if is_pool {
         let has_ended = || [r#""left""#, r#""lost""#].iter().any(|event| text("stdout").contains(event));
-        wait_until(&|| has_ended() || host.has_sent("reports", "Declined"));
+        wait_until(&|| has_ended() || host::has_sent(host, "reports", "Declined"));
     }
     drop(stdin);
     let code = caller.wait();
@@ -264,7 +267,7 @@ fn supervisor_serves_released_callers() {
         for frame in orders {
             // The released caller stopped the job only after it had started to send input.
             if ["Stop", "Retire"].contains(&variant(&cbor(&frame))) {
-                eventually(|| host.has_sent("reports", "WantInput").then_some(()).ok_or("no job".into()));
+                eventually(|| host::has_sent(&host, "reports", "WantInput").then_some(()).ok_or("no job".into()));
             }
             // A supervisor whose job cannot start may already have exited.
             let _ = stdin.write_all(&frame);
@@ -288,7 +291,7 @@ fn caller_drives_released_supervisors() {
         host.write("first", [greeting, &first.concat()].concat());
         host.write("second", second.concat());
         host.write("protocol", protocol);
-        host.install_peermon(RECORDED_SUPERVISOR);
+        host::install_peermon(&host, RECORDED_SUPERVISOR);
 
         let result = run_caller(&host, scenario, || {
             // The login of these scenarios hides orders or refuses the job, so the recorded orders are incomplete.
@@ -308,7 +311,7 @@ fn caller_drives_released_supervisors() {
 
 #[test]
 fn hold_protocol_lists_released_versions() {
-    let current = Host::new().stdout("hold protocol");
+    let current = host::stopped().stdout("hold protocol");
     for release in fixture::releases_with_jobs() {
         for version in fixture::read(&release.join("hold-protocol.txt")).split_whitespace() {
             assert!(current.contains(version), "{version} is not in {current}");
@@ -319,7 +322,7 @@ fn hold_protocol_lists_released_versions() {
 /// Runs `peermon ssh --gpu 1`, and returns the arguments that peermon gets on the target, one per line.
 fn shell_arguments() -> String {
     let host = start_host(&SCENARIOS[1], "");
-    host.install_peermon(r#"printf '%s\n' "$@" >"$HOME/arguments"; exec "$HOME/bin/original" "$@""#);
+    host::install_peermon(&host, r#"printf '%s\n' "$@" >"$HOME/arguments"; exec "$HOME/bin/original" "$@""#);
     let output = host.job_command("ssh --no-probe --gpu 1 -- printenv CUDA_VISIBLE_DEVICES").output().unwrap();
     assert_eq!(output.stdout, b"0\n", "{output:?}");
     fixture::read(&host.path("arguments"))
@@ -379,6 +382,6 @@ pub fn record(directory: &Path) {
         SCENARIOS.iter().flat_map(run).collect::<Vec<_>>()
     });
     fixture::write_lines(&directory.join("jobs.txt"), lines);
-    fs::write(directory.join("hold-protocol.txt"), Host::new().stdout("hold protocol")).unwrap();
+    fs::write(directory.join("hold-protocol.txt"), host::stopped().stdout("hold protocol")).unwrap();
     fs::write(directory.join("hold-shell.txt"), shell_arguments()).unwrap();
 }

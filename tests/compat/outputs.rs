@@ -10,7 +10,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::fixture;
-use crate::host::{Host, Process, eventually};
+use crate::support::daemon::Host;
+use crate::support::process::Process;
+use crate::support::wait::eventually;
 
 const JSON: &[&str] = &[
     "query --json",

@@ -10,7 +10,8 @@ use std::thread;
 use nix::fcntl::{Flock, FlockArg};
 
 use crate::fixture;
-use crate::host::Host;
+use crate::host;
+use crate::support::daemon::Host;
 
 const DIRECTORY: &str = ".local/state/peermon/sticky-hosts";
 const BANNER: &str = "SSH-2.0-test\r\n";
@@ -28,7 +29,7 @@ const OPTIONS: &[&str] = &[
 
 fn start() -> Host {
     let host = Host::running();
-    host.install_ssh("");
+    host::install_recording_ssh(&host, "");
     host.write(".config/peermon/peermon.toml", "[pool.big]\nwhere = \"cores >= 2\"\n");
     host.wait_for("query --gpu 1", "node1");
     host
@@ -81,10 +82,10 @@ fn connect_writes_released_records() {
 #[test]
 fn connect_follows_released_records() {
     // The daemon does not know the recorded host, so only the record can lead to its address.
-    let mut host = Host::new();
+    let mut host = host::stopped();
     host.write(".config/peermon/peermon.toml", "[pool.big]\nwhere = \"cores >= 2\"\n");
     host.start("node2");
-    host.install_ssh("");
+    host::install_recording_ssh(&host, "");
     for old in recorded() {
         let directory = format!("{DIRECTORY}/{}", old[1]);
         old[2].split(' ').for_each(|name| host.write(&format!("{directory}/{name}"), ""));

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use crate::command::Outcome;
 use crate::fixture;
-use crate::host::Host;
+use crate::host;
+use crate::support::daemon::Host;
 
 /// A fixture's name, and where the release stores the file in the home directory.
 type StoredFile = (&'static str, &'static str);
@@ -46,7 +47,7 @@ fn resolve(path: &str) -> String {
 }
 
 fn host_with(release: &Path, files: &[StoredFile]) -> Host {
-    let host = Host::new();
+    let host = host::stopped();
     for (name, path) in files {
         host.write(&resolve(path), fs::read(release.join(name)).unwrap());
     }
@@ -84,7 +85,7 @@ fn released_history_loads() {
         saved.unwrap().1 = UNIX_EPOCH.elapsed().unwrap().as_secs().into();
         let mut bytes = Vec::new();
         ciborium::into_writer(&file, &mut bytes).unwrap();
-        let mut host = Host::new();
+        let mut host = host::stopped();
         host.write(&resolve(HISTORY.1), bytes);
         host.start("node1");
 
@@ -128,7 +129,7 @@ pub fn record(directory: &Path) {
         fs::write(directory.join(name), fs::read(host.path(&resolve(path))).expect(path)).unwrap();
     };
 
-    let host = Host::new();
+    let host = host::stopped();
     host.write(SETTINGS.1, TABLES);
     let settings = VALUES.split_whitespace().map(|setting| {
         let (key, value) = setting.split_once('=').unwrap();
@@ -140,7 +141,7 @@ pub fn record(directory: &Path) {
     host.stdout(&format!("keygen {}", KEY.1));
     save(&host, KEY);
 
-    let mut host = Host::new();
+    let mut host = host::stopped();
     host.start("recorded");
     host.wait_for("history recorded --json", "gpus_busy_percent");
     host.stdout("drain maintenance");
@@ -150,7 +151,7 @@ pub fn record(directory: &Path) {
     save(&host, DRAIN);
     save(&host, HISTORY);
 
-    let host = Host::new();
+    let host = host::stopped();
     let local_shell = r#"for last; do :; done; SSH_CONNECTION="192.0.2.2 1 192.0.2.1 22" exec sh -c "$last""#;
     let up = with_ssh(&host, local_shell, "net up student@192.0.2.1 -p 28891 -l 28893 --ssh-arg=-oPort=2222");
     let down = with_ssh(&host, local_shell, "net down");

@@ -1,13 +1,13 @@
 //! Usage errors, output streams, and dispatch on the executable's name.
 
 use std::fs::{self, OpenOptions};
-use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::process::Stdio;
 
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host;
+use crate::support::ports::free_port;
 
 /// Runs `peermon` without a daemon and checks that it fails as specified.
 #[track_caller]
@@ -18,7 +18,7 @@ fn check_rejected(arguments: &str, code: i32, message: &str, hint: &str) {
 #[test]
 fn missing_daemon_exits_3_and_lists_attempts() {
     let sandbox = Sandbox::new();
-    let unused_port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let unused_port = free_port();
     let outcome = sandbox.run(&format!("query -p {unused_port}"));
     let home = sandbox.home.path().display();
     let expected_start = format!("peermon query: no daemon answers (tried {home}/run/peermon/{unused_port}.sock, ");

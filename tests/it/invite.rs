@@ -8,15 +8,16 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use crate::command::{Outcome, Sandbox, check_failure};
+use crate::support::process::Process;
+use crate::support::wait::{ensure, eventually};
 
 /// A host of a private network, with its own loopback address.
 struct Host {
     sandbox: Sandbox,
     address: String,
-    daemon: Option<Child>,
+    daemon: Option<Process>,
 }
 
 impl Host {
@@ -43,19 +44,15 @@ impl Host {
 
     fn with_daemon(mut self) -> Self {
         let log = fs::File::create(self.sandbox.home.path().join("log")).unwrap();
-        self.daemon = Some(self.sandbox.peermon("daemon --user").stderr(log).spawn().unwrap());
+        self.daemon = Some(Process(self.sandbox.peermon("daemon --user").stderr(log).spawn().unwrap()));
         self.wait_for("reply", || self.sandbox.run("query --all").code == Some(0));
         self
     }
 
     #[track_caller]
     fn wait_for(&self, description: &str, condition: impl Fn() -> bool) {
-        let start = Instant::now();
-        while !condition() {
-            let log = || fs::read_to_string(self.sandbox.home.path().join("log"));
-            assert!(start.elapsed() < Duration::from_secs(20), "no {description} of {}: {:?}", self.address, log());
-            thread::sleep(Duration::from_millis(20));
-        }
+        let log = || fs::read_to_string(self.sandbox.home.path().join("log"));
+        eventually(|| ensure(condition(), format_args!("no {description} of {}: {:?}", self.address, log())));
     }
 
     /// Returns the first key in the key file, without its comment.
@@ -80,15 +77,6 @@ impl Host {
         // The command may have failed before it prompted for the code.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         child.wait_with_output().unwrap().into()
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        if let Some(mut daemon) = self.daemon.take() {
-            let _ = daemon.kill();
-            let _ = daemon.wait();
-        }
     }
 }
 

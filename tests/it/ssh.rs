@@ -14,6 +14,7 @@ use peermon::wire::client::{HostTable, Placement, Reply, encode_reply};
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host, host_with_load};
+use crate::support::ports::free_port;
 
 /// Three hosts, best first: idle, half busy and overloaded.
 fn lab() -> Vec<HostView> {
@@ -110,7 +111,7 @@ fn option_n_limits_hosts_listed_and_tried() {
     let daemon = FakeDaemon::with_hosts(lab());
     assert_eq!(run_smarter_ssh(&daemon, 22, &["-i", "-n", "2"]).stdout, "node1\nnode2\n");
     assert_eq!(run_smarter_ssh(&daemon, 22, &["-i", "--n", "20"]).stdout, "node1\nnode2\nnode3\n");
-    let port = closed_port();
+    let port = free_port();
     let outcome = run_smarter_ssh(&daemon, port, &["-n", "2"]);
     assert!(outcome.stderr.contains("none of the 2 best hosts accepts ssh connections"), "{outcome:?}");
 }
@@ -247,7 +248,7 @@ fn start_fake_sshd(last_octet: u8) -> u16 {
 #[test]
 fn probe_follows_ssh_config_per_host_and_user() {
     let daemon = FakeDaemon::with_hosts(lab());
-    let (refusing_port, open_port) = (closed_port(), start_fake_sshd(2));
+    let (refusing_port, open_port) = (free_port(), start_fake_sshd(2));
     let run = |settings: &[(&str, String)], arguments: &[&str]| -> Outcome {
         let sandbox = Sandbox::new();
         let ssh = ssh_stub_with_config(&sandbox, settings);
@@ -439,7 +440,7 @@ fn no_eligible_host_error_lists_reasons() {
 
 #[test]
 fn every_refusing_host_is_reported() {
-    let port = closed_port();
+    let port = free_port();
     let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(lab()), port, &[]);
     let lines: Vec<&str> = outcome.stderr.lines().collect();
     assert_eq!(lines.len(), 5, "{outcome:?}");
@@ -461,7 +462,7 @@ fn connects_after_seven_best_hosts_refuse() {
 #[test]
 fn tries_at_most_64_hosts_and_reports_eight() {
     let hosts = (1..=80).map(|last_octet| loopback_host(&format!("node{last_octet}"), last_octet, 0.0)).collect();
-    let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(hosts), closed_port(), &[]);
+    let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(hosts), free_port(), &[]);
     assert!(outcome.stderr.contains("none of the 64 best hosts accepts ssh connections"), "{outcome:?}");
     assert!(outcome.stderr.contains("smarterSSH: skipped 56 more\n"), "{outcome:?}");
     assert_eq!(outcome.stderr.lines().count(), 11, "{outcome:?}");
@@ -507,9 +508,4 @@ fn too_few_hosts_fails_only_with_strict() {
     let daemon = FakeDaemon::with_hosts(lab());
     assert_eq!(run_against(&daemon, "ssh -i -n 9").code, Some(0));
     check_failure(&run_against(&daemon, "ssh -i -n 9 --strict"), 5, "3 hosts, fewer than -n 9", "--strict");
-}
-
-/// Returns a port that is closed on every loopback address.
-fn closed_port() -> u16 {
-    TcpListener::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port()
 }

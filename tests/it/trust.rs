@@ -1,7 +1,6 @@
 //! A client trusts daemons run by root, the `peermon` user or itself. These tests switch users, so they need root.
 
 use std::fs::{self, Permissions};
-use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -11,13 +10,13 @@ use crate::command::{Outcome, Sandbox, binary, check_failure, run_as_user_prefix
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host;
 use crate::skip;
+use crate::support::ports::free_port;
+use crate::support::process::Process;
+use crate::support::wait::{ensure, eventually};
 
 /// Unassigned user ids: one for the client and one for an untrusted user.
 const CLIENT_UID: u32 = 61_000;
 const UNTRUSTED_UID: u32 = 61_001;
-
-/// The longest wait for a helper process to start.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns a sandbox and a copy of the executable that [`CLIENT_UID`] can use, or `None` if the test is skipped.
 fn client_sandbox() -> Option<(Sandbox, PathBuf)> {
@@ -75,10 +74,6 @@ impl Drop for Squatter {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 #[test]
@@ -141,7 +136,7 @@ fn root_and_current_user_are_trusted() {
     let start = Instant::now();
     let outcome = query_as(CLIENT_UID, &sandbox, &executable, &format!("-p {port}"));
     check_failure(&outcome, 3, &format!("the daemon at 127.0.0.1:{port} did not answer within 2 s"), "");
-    assert!(start.elapsed() < STARTUP_TIMEOUT);
+    assert!(start.elapsed() < Duration::from_secs(10));
 }
 
 #[test]
@@ -214,16 +209,12 @@ fn doctor_suggests_no_commands_from_untrusted_daemon() {
     command.args(["-l", &client_port.to_string(), "--advertise", "127.0.0.1", "-f"]).arg(&seeds_file);
     command.arg("--proc-root").arg(&proc_root);
     command.env("HOME", &daemon_home).env("XDG_RUNTIME_DIR", &daemon_home).stdin(Stdio::null()).stderr(Stdio::null());
-    let _daemon = Squatter(command.spawn().unwrap());
-    let start = Instant::now();
-    let doctor_outcome = loop {
+    let _daemon = Process(command.spawn().unwrap());
+    eventually(|| {
         let outcome = query_as(0, &sandbox, &executable, &format!("--status --socket 127.0.0.1:{client_port}"));
-        if outcome.code == Some(0) {
-            break run_as(0, &sandbox, &executable, &format!("doctor --socket 127.0.0.1:{client_port}"));
-        }
-        assert!(start.elapsed() < STARTUP_TIMEOUT, "{outcome:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    };
+        ensure(outcome.code == Some(0), format_args!("{outcome:?}"))
+    });
+    let doctor_outcome = run_as(0, &sandbox, &executable, &format!("doctor --socket 127.0.0.1:{client_port}"));
     assert!(doctor_outcome.stdout.contains("answers at 127.0.0.1"), "{doctor_outcome:?}");
     assert!(
         doctor_outcome.stdout.contains("figures, which is not checked because the daemon is untrusted"),
