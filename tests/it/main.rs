@@ -27,6 +27,7 @@ mod host_state;
 mod install_docs;
 mod invite;
 mod ipv6;
+mod jobs;
 mod keygen;
 mod layering;
 mod legacy_python_call;

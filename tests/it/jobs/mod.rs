@@ -1,0 +1,8 @@
+//! Real jobs without root: loopback daemons with stand-in GPUs, and a stand-in for ssh that runs the command locally.
+
+mod fixture;
+mod gpus;
+mod ranks;
+mod run;
+mod signals;
+mod workers;

@@ -1,0 +1,69 @@
+//! `peermon run`: arguments, streams, environment and exit codes.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::os::unix::ffi::OsStrExt;
+
+use super::fixture::{Caller, Cluster};
+
+#[test]
+fn arguments_arrive_byte_for_byte() {
+    let cluster = Cluster::start(&[0]);
+    let arguments: [&[u8]; 8] =
+        [b"two  words", b"'single' \"double\"", b"", b"$HOME `id` * ; \\", b"line\nbreak", b"\xff\xfe", b"--gpu", b""];
+    let mut command = cluster.command("run");
+    let mut caller = Caller::spawn(command.args(["printf", r"%s\0"]).args(arguments.map(OsStr::from_bytes)));
+    let outcome = caller.finish();
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    assert_eq!(caller.bytes("stdout"), arguments.map(|argument| [argument, b"\0"].concat()).concat());
+}
+
+#[test]
+fn streams_stay_separate_and_binary_safe() {
+    let cluster = Cluster::start(&[0]);
+    // Larger than a pipe's buffer, so that flow control is needed.
+    let input: Vec<u8> = (0..=250).cycle().take(300_000).collect();
+    let path = cluster.directory.path().join("input");
+    fs::write(&path, &input).unwrap();
+    let mut caller = Caller::spawn(cluster.shell("run", "cat; printf error >&2").stdin(File::open(path).unwrap()));
+    let outcome = caller.finish();
+    assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), "error"));
+    assert!(caller.bytes("stdout") == input, "stdout differs from stdin");
+}
+
+#[test]
+fn job_starts_in_requested_directory() {
+    let cluster = Cluster::start(&[0]);
+    let directory = cluster.directory.path().canonicalize().unwrap().join("my project");
+    fs::create_dir(&directory).unwrap();
+    let outcome = Caller::spawn(cluster.shell("run", "pwd -P").current_dir(&directory)).finish();
+    assert_eq!(outcome.stdout, format!("{}\n", directory.display()), "{outcome:?}");
+    assert_eq!(cluster.run("run --chdir /", "pwd -P").stdout, "/\n");
+    let missing = cluster.run("run --chdir /no/such/directory", "echo started");
+    assert_eq!((missing.code, missing.stdout.as_str()), (Some(125), ""), "{missing:?}");
+    assert!(missing.stderr.contains("/no/such/directory"), "{missing:?}");
+}
+
+#[test]
+fn remote_job_gets_only_requested_variables() {
+    let cluster = Cluster::start(&[0, 0]);
+    let script = r#"echo "$SET|$PASSED|${PRIVATE-unset}|$HOME""#;
+    let mut command = cluster.shell("run --exclude-self --env SET=a=b --env PASSED", script);
+    let outcome = Caller::spawn(command.env("PASSED", "two 'words'").env("PRIVATE", "secret")).finish();
+    let home = cluster.hosts[1].sandbox.home.path().canonicalize().unwrap();
+    assert_eq!(outcome.stdout, format!("a=b|two 'words'|unset|{}\n", home.display()), "{outcome:?}");
+}
+
+#[test]
+fn exit_codes_follow_the_shell() {
+    let cluster = Cluster::start(&[0]);
+    for (script, code) in [("true", 0), ("exit 3", 3), ("exit 255", 255), ("kill -USR1 $$", 138), ("kill -9 $$", 137)] {
+        let outcome = cluster.run("run", script);
+        assert_eq!(outcome.code, Some(code), "{script}: {outcome:?}");
+    }
+    for (program, code) in [("/dev/null", 126), ("no-such-program", 127)] {
+        let outcome = Caller::spawn(cluster.command("run").arg(program)).finish();
+        assert_eq!(outcome.code, Some(code), "{outcome:?}");
+        assert!(outcome.stderr.contains(program), "{outcome:?}");
+    }
+}
