@@ -5,14 +5,10 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 #![allow(dead_code, reason = "shared with the tests")]
 
-#[path = "../tests/support/command.rs"]
-mod command;
-#[path = "../tests/support/fake_daemon.rs"]
-mod fake_daemon;
-#[path = "../tests/support/rows.rs"]
-mod rows;
 #[path = "../tests/world/dns/server.rs"]
 mod server;
+#[path = "../tests/support/mod.rs"]
+mod support;
 
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -21,6 +17,7 @@ use command::Sandbox;
 use fake_daemon::{Behavior, FakeDaemon, table};
 use peermon::model::HostView;
 use server::Server;
+use support::{command, fake_daemon, rows, skip};
 
 const RUNS: usize = 60;
 const HOSTS: usize = 1_000;

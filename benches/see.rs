@@ -11,14 +11,10 @@
 mod driver;
 #[path = "../tests/world/dashboard/example.rs"]
 mod example;
-#[path = "../tests/support/fake_daemon.rs"]
-mod fake_daemon;
-#[path = "../tests/support/rows.rs"]
-mod rows;
 #[path = "shared/selection.rs"]
 mod selection;
-#[path = "../tests/world/serve/process.rs"]
-mod serve;
+#[path = "../tests/support/mod.rs"]
+mod support;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -36,7 +32,10 @@ use peermon::wire::client::{Reply, encode_reply};
 use driver::Browser;
 use fake_daemon::{Behavior, FakeDaemon, table};
 use rows::{host_with_load, with_all_facts};
-use serve::{ChildGuard, TIMEOUT, free_port};
+use support::ports::free_port;
+use support::process::Process;
+use support::wait::DEADLINE;
+use support::{command, fake_daemon, rows, skip};
 
 const RUNS: usize = 30;
 
@@ -96,13 +95,13 @@ fn resident_mib(process: &str) -> f64 {
 }
 
 /// Starts `peermon serve` and returns it with its port.
-fn start_server(daemon: &FakeDaemon) -> (ChildGuard, u16) {
+fn start_server(daemon: &FakeDaemon) -> (Process, u16) {
     let (port, start_time) = (free_port(), Instant::now());
     let mut command = peermon_command();
     command.args(["serve", "--listen", &format!("127.0.0.1:{port}")]).env("PEERMON_SOCKET", daemon.socket());
-    let server = ChildGuard(command.stderr(Stdio::null()).spawn().unwrap());
+    let server = Process(command.stderr(Stdio::null()).spawn().unwrap());
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(start_time.elapsed() < TIMEOUT, "peermon serve did not start");
+        assert!(start_time.elapsed() < DEADLINE, "peermon serve did not start");
         thread::sleep(Duration::from_millis(10));
     }
     (server, port)
@@ -182,7 +181,7 @@ fn top(count: u32) -> bool {
     let mut command = peermon_command();
     command.args(["top", "--delay", "60", "--socket"]).arg(daemon.socket()).env("TERM", "xterm-256color");
     let top_process =
-        ChildGuard(command.stdin(slave_stdio()).stdout(slave_stdio()).stderr(slave_stdio()).spawn().unwrap());
+        Process(command.stdin(slave_stdio()).stdout(slave_stdio()).stderr(slave_stdio()).spawn().unwrap());
     let (mut keys, mut wait_for_output) =
         (fs::File::from(terminal.master.try_clone().unwrap()), output_waiter(terminal.master));
     wait_for_output(Duration::from_secs(30)).expect("top draws a first frame");

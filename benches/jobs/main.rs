@@ -9,18 +9,15 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 #![allow(dead_code, reason = "the modules are shared with the tests")]
 
-#[path = "../../tests/support/command.rs"]
-mod command;
-#[path = "../../tests/support/fake_daemon.rs"]
-mod fake_daemon;
 #[path = "../../tests/world/jobs/lab.rs"]
 mod lab;
 #[path = "../../tests/world/machine.rs"]
 mod machine;
-#[path = "../../tests/support/skip.rs"]
-mod skip;
+#[path = "../../tests/support/mod.rs"]
+mod support;
 
 use std::process::ExitCode;
+use support::{command, fake_daemon, skip};
 
 const GPUS: f64 = 8.0;
 const JOB_SECONDS: f64 = 2.0;

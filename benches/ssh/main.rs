@@ -12,12 +12,6 @@
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
-#[allow(dead_code, reason = "shared with the tests")]
-#[path = "../../tests/support/command.rs"]
-mod command;
-#[allow(dead_code, reason = "shared with the tests")]
-#[path = "../../tests/support/fake_daemon.rs"]
-mod fake_daemon;
 #[allow(dead_code, reason = "shared with the query benchmark")]
 #[path = "../filled/mod.rs"]
 mod filled;
@@ -28,18 +22,14 @@ mod fleet;
 mod machine;
 mod net;
 mod real;
-#[allow(dead_code, reason = "shared with the tests")]
-#[path = "../../tests/support/rows.rs"]
-mod rows;
 #[path = "../shared/selection.rs"]
 mod selection;
-#[allow(dead_code, reason = "shared with the tests")]
-#[path = "../../tests/support/skip.rs"]
-mod skip;
 mod speed;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/world/net/ssh_lab.rs"]
 mod ssh_lab;
+#[path = "../../tests/support/mod.rs"]
+mod support;
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -47,6 +37,7 @@ use std::time::Instant;
 use fleet::{Outcome, Strategy, simulate};
 use peermon::model::HostView;
 use peermon::scheduler::placement::Filter;
+use support::{command, fake_daemon, rows, skip};
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
 

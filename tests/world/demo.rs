@@ -17,6 +17,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::command::binary;
+use crate::support::wait::{ensure, eventually_within};
 
 /// The time within which a crashed host is excluded.
 const CRASH_DETECTION_TIME: Duration = Duration::from_secs(6);
@@ -125,15 +126,7 @@ impl Drop for Demo {
 
 #[track_caller]
 fn wait_until(description: &str, expected_time: Duration, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(
-            start.elapsed() < expected_time * TIMEOUT_FACTOR,
-            "timed out after {:?}: {description}",
-            start.elapsed()
-        );
-        thread::sleep(Duration::from_millis(20));
-    }
+    eventually_within(expected_time * TIMEOUT_FACTOR, || ensure(condition(), description));
 }
 
 #[track_caller]

@@ -1,31 +1,24 @@
 //! The daemons' history of the last 24 hours.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use nix::sys::signal::Signal;
 use peermon::cluster::history::History;
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::Value;
 
 use crate::command::binary;
 use crate::demo::Demo;
-use crate::private_daemon::PrivateDaemon;
 use crate::rows::host_with_load;
+use crate::support::daemon::{CLIENT_PORT, Host};
+use crate::support::wait::{ensure, eventually_within};
 
 /// Allows for one sample every 5 s and for crash detection while other tests load the machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[track_caller]
 fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < TIMEOUT, "{description}");
-        thread::sleep(Duration::from_millis(200));
-    }
+    eventually_within(TIMEOUT, || ensure(condition(), description));
 }
 
 #[test]
@@ -57,25 +50,22 @@ fn peers_keep_history_of_dead_host() {
     demo.stop();
 }
 
-/// Runs `peermon` with `args` and `--json` against the daemon whose files are in `dir`.
-fn query_json(dir: &Path, args: &[&str]) -> Value {
-    let socket = dir.join("peermon/9.sock");
-    let output = Command::new(binary()).args(args).args(["--json", "--socket"]).arg(socket).output().unwrap();
-    serde_json::from_slice(&output.stdout).unwrap_or_default()
+/// Runs `peermon` with `arguments` and `--json`. Returns null if it prints nothing.
+fn query_json(host: &Host, arguments: &str) -> Value {
+    serde_json::from_str(&host.run(&format!("{arguments} --json")).stdout).unwrap_or_default()
 }
 
 #[test]
 fn history_survives_daemon_restart() {
-    let dir = tempfile::tempdir().unwrap();
-    let sample_count = || {
-        let history_reply = query_json(dir.path(), &["history", "alone"]);
+    let mut host = Host::new();
+    let sample_count = |host: &Host| {
+        let history_reply = query_json(host, "history alone");
         history_reply["hosts"][0]["recent"]["figures"][0]["mean"].as_array().map_or(0, Vec::len)
     };
-    let first = PrivateDaemon::start(dir.path(), "alone", 28891, None);
-    wait_until("two samples are recorded", || sample_count() >= 2);
-    first.stop(Signal::SIGTERM);
-    let _second = PrivateDaemon::start(dir.path(), "alone", 28891, None);
-    wait_until("the old samples are restored and a new one is added", || sample_count() >= 3);
+    host.start("alone");
+    wait_until("two samples are recorded", || sample_count(&host) >= 2);
+    host.start("alone");
+    wait_until("the old samples are restored and a new one is added", || sample_count(&host) >= 3);
 }
 
 /// Returns a history file in which `node7` died an hour ago.
@@ -99,24 +89,25 @@ fn history_file_with_dead_host() -> Vec<u8> {
 
 #[test]
 fn new_host_backfills_history_from_peer() {
-    let dir = tempfile::tempdir().unwrap();
-    let (old_dir, new_dir) = (dir.path().join("old"), dir.path().join("new"));
+    let new = Host::new();
+    let mut old = Host::new().with_seed(new.address);
+    let mut new = new.with_seed(old.address);
     // Run the daemon once to learn where it stores its history, which may be a per-host directory.
-    let first_run = PrivateDaemon::start(&old_dir, "old", 28893, Some(28895));
-    wait_until("the daemon replies", || !query_json(&old_dir, &["events"]).is_null());
-    first_run.stop(Signal::SIGTERM);
-    let candidate_dirs = [old_dir.join("peermon"), old_dir.join("peermon").join(nix::unistd::gethostname().unwrap())];
-    let file = candidate_dirs.iter().map(|dir| dir.join("9.history")).find(|file| file.exists()).unwrap();
+    old.start("old");
+    wait_until("the daemon replies", || !query_json(&old, "events").is_null());
+    old.stop();
+    let state_dir = old.path(".local/state/peermon");
+    let candidate_dirs = [state_dir.join(nix::unistd::gethostname().unwrap()), state_dir];
+    let file =
+        candidate_dirs.iter().map(|dir| dir.join(format!("{CLIENT_PORT}.history"))).find(|file| file.exists()).unwrap();
     fs::write(file, history_file_with_dead_host()).unwrap();
-    let _first = PrivateDaemon::start(&old_dir, "old", 28893, Some(28895));
-    wait_until("the old host has loaded the file", || {
-        query_json(&old_dir, &["history", "node7"])["hosts"][0]["state"] == "dead"
-    });
-    let _second = PrivateDaemon::start(&new_dir, "new", 28895, Some(28893));
+    old.start("old");
+    wait_until("the old host has loaded the file", || query_json(&old, "history node7")["hosts"][0]["state"] == "dead");
+    new.start("new");
     wait_until("the new host has received the history", || {
-        !query_json(&new_dir, &["history", "node7"])["heard_from"][0].is_null()
+        !query_json(&new, "history node7")["heard_from"][0].is_null()
     });
-    let history_reply = query_json(&new_dir, &["history", "node7"]);
+    let history_reply = query_json(&new, "history node7");
     assert_eq!(
         (&history_reply["heard_from"][0]["name"], &history_reply["hosts"][0]["state"]),
         (&"old".into(), &"dead".into()),

@@ -6,12 +6,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Output};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::command::Outcome;
 use crate::machine::{HOME, Machine, SOURCE, STUBS_DIR};
 use crate::skip;
+use crate::support::wait::{ensure, eventually, eventually_within};
 
 /// Returns the command that install.sh suggests for the next machine.
 #[track_caller]
@@ -204,24 +204,17 @@ fn foreign_file_is_not_overwritten() {
 #[track_caller]
 pub fn start_invite(machine: &Machine, line: &str) -> String {
     machine.stdout_of(&format!("{line} >/tmp/code 2>/dev/null &"));
-    let start_time = Instant::now();
-    loop {
-        let code = fs::read_to_string(machine.path("/tmp/code")).unwrap_or_default();
-        if let Some(code) = code.strip_suffix('\n') {
-            return code.to_owned();
-        }
-        assert!(start_time.elapsed() < Duration::from_secs(10), "no code");
-        thread::sleep(Duration::from_millis(50));
-    }
+    eventually(|| {
+        let output = fs::read_to_string(machine.path("/tmp/code")).unwrap_or_default();
+        output.strip_suffix('\n').map(str::to_owned).ok_or_else(|| "no code".to_owned())
+    })
 }
 
 #[track_caller]
 fn wait_for_two_hosts(machine: &Machine) {
-    let start_time = Instant::now();
-    while machine.peermon("query --count") != "2\n" {
-        assert!(start_time.elapsed() < Duration::from_secs(15), "{}", machine.peermon("query --all --output table"));
-        thread::sleep(Duration::from_millis(100));
-    }
+    eventually_within(Duration::from_secs(15), || {
+        ensure(machine.peermon("query --count") == "2\n", machine.peermon("query --all --output table"))
+    });
 }
 
 #[test]
@@ -256,11 +249,7 @@ fn open_install_accepts_only_current_local_subnets() {
     second.stdout_of(use_foreign_address);
     second.install("--user --open --join 10.9.0.1");
     let has_rejected = || first.daemon_status().contains(r#""reason":"address""#);
-    let start_time = Instant::now();
-    while !has_rejected() {
-        assert!(start_time.elapsed() < Duration::from_secs(15), "{}", first.daemon_status());
-        thread::sleep(Duration::from_millis(100));
-    }
+    eventually_within(Duration::from_secs(15), || ensure(has_rejected(), first.daemon_status()));
     assert_eq!(first.peermon("query --all --count"), "1\n");
     second.stdout_of("ip route change 10.9.0.0/24 dev eth0 src 10.9.0.2 && ip address del 10.7.0.2/32 dev lo");
     wait_for_two_hosts(&first);

@@ -9,13 +9,12 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use nix::unistd::geteuid;
 
 use crate::command::{Outcome, binary};
 use crate::skip;
+use crate::support::wait::eventually;
 
 /// Paths inside the machine.
 pub const HOME: &str = "/mnt/home of ada";
@@ -26,12 +25,6 @@ pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:
 
 /// Bash functions that create hosts, networks, accounts, sshds and daemons inside a machine.
 pub const HOSTS_SCRIPT: &str = include_str!("hosts.bash");
-
-/// A daemon samples its metrics at startup, which takes longer while other tests are running.
-const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The longest that a demo may take to start.
-const DEMO_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The script that creates the machine. Arguments: host name, project, executable, and directories to overlay.
 const SETUP_SCRIPT: &str = r#"
@@ -210,31 +203,25 @@ impl Machine {
     /// The output of `peermon query`, once the local daemon has its first metrics.
     #[track_caller]
     pub fn available_hosts(&self) -> String {
-        let start = Instant::now();
-        loop {
+        eventually(|| {
             let outcome = self.shell("peermon query");
             match outcome.code {
-                Some(0) => return outcome.stdout,
+                Some(0) => Ok(outcome.stdout),
                 // No host is eligible yet.
-                Some(4) if start.elapsed() < FIRST_METRICS_TIMEOUT => thread::sleep(Duration::from_millis(50)),
+                Some(4) => Err(outcome.stderr),
                 _ => panic!("{outcome:?}"),
             }
-        }
+        })
     }
 
     /// Starts a demo with these arguments, and returns its output once it is ready.
     #[track_caller]
     pub fn start_demo(&self, arguments: &str) -> String {
         self.peermon(&format!("demo {arguments} >/tmp/demo 2>&1 &"));
-        let start = Instant::now();
-        loop {
-            let output = fs::read_to_string(self.path("/tmp/demo")).unwrap();
-            if output.contains("Ctrl-C") {
-                return output;
-            }
-            assert!(start.elapsed() < DEMO_TIMEOUT, "the demo did not start: {output}");
-            thread::sleep(Duration::from_millis(50));
-        }
+        eventually(|| {
+            let output = fs::read_to_string(self.path("/tmp/demo")).unwrap_or_default();
+            if output.contains("Ctrl-C") { Ok(output) } else { Err(format!("the demo did not start: {output}")) }
+        })
     }
 
     pub fn daemon_status(&self) -> String {

@@ -29,7 +29,6 @@ mod machine;
 mod net;
 mod packages;
 mod portable;
-mod private_daemon;
 mod python_and_c_clients;
 mod python_install;
 mod readme;

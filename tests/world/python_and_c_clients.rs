@@ -1,13 +1,6 @@
 //! Clients in Python and in C, against real daemons.
 
-use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
-
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
 use crate::command::{Outcome, Sandbox};
 use crate::demo::Demo;
@@ -15,6 +8,9 @@ use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::python::{check_python, run_python};
 use crate::rows::{host, host_with_load};
 use crate::skip;
+use crate::support::daemon::Host;
+use crate::support::ports::free_port;
+use crate::support::wait::eventually;
 use peermon::model::{HostState, HostView};
 use peermon::wire::client::Reply;
 
@@ -142,45 +138,17 @@ fn compile_c_client(sandbox: &Sandbox) -> Option<String> {
     Some(client_path)
 }
 
-/// A daemon without peers, on free ports.
-struct StandaloneDaemon {
-    child: Child,
-    client_port: u16,
-}
-
-impl StandaloneDaemon {
-    fn start(sandbox: &Sandbox) -> Self {
-        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let (client_port, port) = (tcp.local_addr().unwrap().port(), udp.local_addr().unwrap().port());
-        drop((tcp, udp));
-        let mut command: Command = sandbox.peermon("daemon --user --name ada --advertise 127.0.0.1");
-        command.args(["-p", &port.to_string(), "-l", &client_port.to_string()]);
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        Self { child, client_port }
-    }
-}
-
-impl Drop for StandaloneDaemon {
-    fn drop(&mut self) {
-        let _ = kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM);
-        let _ = self.child.wait();
-    }
-}
-
 #[test]
 fn c_client_lists_hosts_of_real_daemon() {
     let sandbox = Sandbox::new();
     let Some(client) = compile_c_client(&sandbox) else { return };
-    let daemon = StandaloneDaemon::start(&sandbox);
-    let start = Instant::now();
-    let outcome = loop {
-        let outcome: Outcome = sandbox.program(&client, &daemon.client_port.to_string()).output().unwrap().into();
-        if outcome.stdout.starts_with("ada ") || start.elapsed() > Duration::from_secs(20) {
-            break outcome;
-        }
-        thread::sleep(Duration::from_millis(50));
-    };
+    let (mut host, client_port) = (Host::new(), free_port().to_string());
+    let options = format!("--name ada --advertise 127.0.0.1 -p {} -l {client_port}", free_port());
+    host.spawn(&mut sandbox.peermon(&format!("daemon --user {options}")));
+    let outcome = eventually(|| {
+        let outcome: Outcome = sandbox.program(&client, &client_port).output().unwrap().into();
+        if outcome.stdout.starts_with("ada ") { Ok(outcome) } else { Err(format!("{outcome:?}")) }
+    });
     let columns: Vec<&str> = outcome.stdout.split_whitespace().collect();
     let [name, load] = columns[..] else { panic!("{outcome:?}") };
     assert!(name == "ada" && load.parse::<f64>().is_ok_and(|load| load >= 0.0), "{outcome:?}");

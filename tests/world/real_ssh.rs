@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::command::Outcome;
 use crate::machine::Machine;
 use crate::skip;
+use crate::support::wait::{ensure, eventually};
 
 /// Sets up root's ssh files, and sshds for node1 to node3 at 127.0.0.2 to 127.0.0.4.
 const SETUP_SCRIPT: &str = r#"
@@ -85,16 +85,12 @@ impl Lab {
             assert!(copied.success());
         }
         machine.run_hosts_script(&format!("{sshd}{SETUP_SCRIPT}"));
-        let start = Instant::now();
         let demo = machine.start_demo("4");
         // These hosts do run sshd.
         machine.stdout_of("rm /tmp/peermon-demo-*/simulated-hosts");
         let export = demo.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap().trim().to_owned();
         let lab = Self { machine, socket_export: export };
-        while lab.stdout_of("peermon query --count") != "3\n" {
-            assert!(start.elapsed() < Duration::from_secs(60), "the demo did not converge");
-            thread::sleep(Duration::from_millis(50));
-        }
+        eventually(|| ensure(lab.stdout_of("peermon query --count") == "3\n", "the demo did not converge"));
         Some(lab)
     }
 

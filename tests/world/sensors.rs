@@ -1,24 +1,23 @@
 //! A private daemon and its sensor processes, on a machine with a stub of the NVIDIA driver.
 
 use std::fs;
-use std::net::UdpSocket;
 use std::os::unix::fs::DirBuilderExt;
-use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::command::binary;
-use crate::support::nvml;
+use crate::support::daemon::Host;
+use crate::support::trusted::trusted_tempdir;
+use crate::support::wait::{ensure, eventually_within};
 
 /// A fake machine and its daemon.
 struct Workstation {
-    dir: TempDir,
-    daemon: Child,
+    host: Host,
+    /// The configuration, in a directory from which the daemon runs scripts.
+    config_dir: TempDir,
 }
 
 impl Workstation {
@@ -27,66 +26,42 @@ impl Workstation {
     }
 
     fn with_settings(settings: &str, gpus: &str) -> Option<Self> {
-        let dir = crate::support::trusted::trusted_tempdir()?;
-        let path_of = |name: &str| dir.path().join(name);
-        for subdir in ["proc/1", "proc/driver/nvidia", "config/peermon/facts.d", "run"] {
-            fs::DirBuilder::new().recursive(true).mode(0o755).create(path_of(subdir)).unwrap();
-        }
-        fs::write(path_of("proc/driver/nvidia/version"), "NVRM").unwrap();
-        fs::write(path_of("nvml"), gpus).unwrap();
-        fs::write(path_of("config/peermon/peermon.toml"), settings).unwrap();
-        let fact_script = path_of("config/peermon/facts.d/licences");
+        let config_dir = trusted_tempdir()?;
+        let path_of = |name: &str| config_dir.path().join("peermon").join(name);
+        fs::DirBuilder::new().recursive(true).mode(0o755).create(path_of("facts.d")).unwrap();
+        fs::write(path_of("peermon.toml"), settings).unwrap();
+        let fact_script = path_of("facts.d/licences");
         fs::write(&fact_script, "#!/bin/sh\necho licences=12\n").unwrap();
         fs::set_permissions(&fact_script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-        let daemon = Self::spawn(&dir);
-        Some(Self { dir, daemon })
-    }
-
-    fn spawn(dir: &TempDir) -> Child {
-        let path_of = |name: &str| dir.path().join(name);
-        Command::new(binary())
-            .args(["daemon", "--user", "--no-tcp", "--advertise", "127.0.0.1", "--interval", "1", "--client-port", "7"])
-            .args(["--port", &free_port().to_string(), "--proc-root"])
-            .arg(path_of("proc"))
-            .env_clear()
-            .env("PATH", "/usr/bin:/bin")
-            .env("XDG_CONFIG_HOME", path_of("config"))
-            .env("XDG_RUNTIME_DIR", path_of("run"))
-            .env("LD_LIBRARY_PATH", nvml::library_dir())
-            .env("NVML_STUB", path_of("nvml"))
-            .env("XDG_STATE_HOME", path_of("state"))
-            .stdin(Stdio::null())
-            .spawn()
-            .unwrap()
+        let mut host = Host::new().with_gpus(1);
+        host.write("proc/nvml", gpus);
+        host.environment.push(("XDG_CONFIG_HOME", config_dir.path().to_owned()));
+        host.start("desk");
+        Some(Self { host, config_dir })
     }
 
     /// Runs `peermon` with `args` against the daemon and returns whether it succeeded.
     fn run(&self, args: &[&str]) -> bool {
-        let socket = self.dir.path().join("run/peermon/7.sock");
-        Command::new(binary()).args(args).arg("--socket").arg(socket).status().unwrap().success()
+        self.host.command("").args(args).status().unwrap().success()
     }
 
     /// Returns the daemon's row for the local host.
     fn local_row(&self) -> Option<Value> {
-        let socket = self.dir.path().join("run/peermon/7.sock");
-        let output =
-            Command::new(binary()).args(["query", "--all", "--json", "--socket"]).arg(socket).output().unwrap();
-        let table: Value = serde_json::from_slice(&output.stdout).ok()?;
+        let table: Value = serde_json::from_str(&self.host.run("query --all --json").stdout).ok()?;
         Some(table["nodes"][0].clone())
     }
 
     #[track_caller]
     fn wait_until(&self, description: &str, timeout: Duration, condition: impl Fn(&Value) -> bool) {
-        let start = Instant::now();
-        while !self.local_row().is_some_and(|row| condition(&row)) {
-            assert!(start.elapsed() < timeout, "{description}: {:?}", self.local_row());
-            thread::sleep(Duration::from_millis(100));
-        }
+        eventually_within(timeout, || {
+            let row = self.local_row();
+            ensure(row.as_ref().is_some_and(&condition), format_args!("{description}: {row:?}"))
+        });
     }
 
     /// Counts the processes that have the machine's directory on their command line.
     fn process_count(&self) -> usize {
-        let name = self.dir.path().to_str().unwrap();
+        let name = self.host.sandbox.home.path().to_str().unwrap();
         let cmdline_paths = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path().join("cmdline"));
         cmdline_paths
             .filter(|cmdline_path| {
@@ -96,44 +71,23 @@ impl Workstation {
     }
 }
 
-/// Stops the daemon even if the test fails.
-impl Drop for Workstation {
-    fn drop(&mut self) {
-        if let Ok(None) = self.daemon.try_wait() {
-            let _ = kill(Pid::from_raw(i32::try_from(self.daemon.id()).unwrap()), Signal::SIGTERM);
-            let _ = self.daemon.wait();
-        }
-    }
-}
-
-fn free_port() -> u16 {
-    loop {
-        let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        if port < 65_534 && UdpSocket::bind(("127.0.0.1", port + 1)).is_ok() {
-            return port;
-        }
-    }
-}
-
 #[test]
 fn hung_driver_is_reported_and_blocks_nothing() {
     let Some(mut machine) = Workstation::start() else { return };
     machine.wait_until("all facts are reported", Duration::from_secs(20), |row| {
         row["gpus_free"] == 1 && row["gpu_model"] == "A100" && row["facts"]["licences"] == 12.0
     });
-    fs::write(machine.dir.path().join("nvml"), "hang\n").unwrap();
+    machine.host.write("proc/nvml", "hang\n");
     machine.wait_until("the stuck driver is reported", Duration::from_secs(60), |row| row["gpu_trouble"] == "stuck");
     let row = machine.local_row().unwrap();
     assert_eq!((&row["gpus"], &row["gpus_free"], &row["facts"]["licences"]), (&1.into(), &Value::Null, &12.0.into()));
     assert!(row["age_seconds"].as_f64().unwrap() < 5.0, "gossip must continue: {row}");
-    let pid = Pid::from_raw(i32::try_from(machine.daemon.id()).unwrap());
     let start = Instant::now();
-    kill(pid, Signal::SIGTERM).unwrap();
-    assert!(machine.daemon.wait().unwrap().success() && start.elapsed() < Duration::from_secs(3));
-    while machine.process_count() > 0 {
-        assert!(start.elapsed() < Duration::from_secs(10), "{} processes remain", machine.process_count());
-        thread::sleep(Duration::from_millis(50));
-    }
+    machine.host.signal(Signal::SIGTERM);
+    assert!(machine.host.daemon.as_mut().unwrap().wait() == Some(0) && start.elapsed() < Duration::from_secs(3));
+    eventually_within(Duration::from_secs(10), || {
+        ensure(machine.process_count() == 0, format!("{} processes remain", machine.process_count()))
+    });
 }
 
 #[test]
@@ -145,24 +99,21 @@ fn drain_survives_restart_until_undrain_or_expiry() {
     machine.wait_until("the daemon runs", timeout, |row| has_drain_reason(row, ""));
     assert!(machine.run(&["drain", "new disk", "--until", "2h"]));
     machine.wait_until("the host is drained", timeout, |row| has_drain_reason(row, "new disk"));
-    machine.daemon.kill().unwrap();
-    machine.daemon.wait().unwrap();
-    machine.daemon = Workstation::spawn(&machine.dir);
+    machine.host.signal(Signal::SIGKILL);
+    machine.host.start("desk");
     machine.wait_until("the host is still drained", timeout, |row| has_drain_reason(row, "new disk"));
     assert!(machine.run(&["undrain"]));
     machine.wait_until("the host is undrained", timeout, |row| has_drain_reason(row, ""));
     assert!(machine.run(&["drain", "for a moment", "--until", "5s"]));
     machine.wait_until("the host is drained again", timeout, |row| has_drain_reason(row, "for a moment"));
     machine.wait_until("the drain expires", timeout, |row| has_drain_reason(row, ""));
-    kill(Pid::from_raw(i32::try_from(machine.daemon.id()).unwrap()), Signal::SIGTERM).unwrap();
-    machine.daemon.wait().unwrap();
 }
 
 #[test]
 fn failing_check_drains_and_hung_check_changes_nothing() {
     let Some(machine) = Workstation::start() else { return };
-    let path_of = |name: &str| machine.dir.path().join(name);
-    let checks_dir = path_of("config/peermon/checks.d");
+    let path_of = |name: &str| machine.config_dir.path().join(name);
+    let checks_dir = path_of("peermon/checks.d");
     fs::DirBuilder::new().mode(0o755).create(&checks_dir).unwrap();
     // The check exits with the code in a file, and hangs if the file is missing.
     let exit_code_file = path_of("code");
@@ -203,9 +154,7 @@ fn gpu_users_follow_privacy_settings() {
         };
         machine.wait_until("the GPU is reported", Duration::from_secs(60), |row| row["gpus"] == 1);
         assert_eq!(machine.local_row().unwrap()["gpu_list"][0]["users"].as_u64(), user_count, "{settings}");
-        let socket = machine.dir.path().join("run/peermon/7.sock");
-        let output = Command::new(binary()).args(["gpus", "--json", "--socket"]).arg(socket).output().unwrap();
-        let listing: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let listing: Value = serde_json::from_str(&machine.host.stdout("gpus --json")).unwrap();
         assert_eq!(listing["gpus"][0]["user_names"].as_array().unwrap().len(), name_count, "{settings}");
     }
 }

@@ -5,12 +5,12 @@ use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::install_system::check_contains;
 use crate::machine::{HOME, Machine};
 use crate::skip;
+use crate::support::wait::{ensure, eventually_within};
 
 /// The system units in packaging/systemd. User units are in a subdirectory.
 fn system_units() -> Vec<PathBuf> {
@@ -261,11 +261,10 @@ fn init_script_supports_all_actions() {
     assert_eq!(machine.daemons(), first_daemons, "a second start must not add a daemon");
     fs::write(machine.path("/etc/peermon/machines.txt"), "no host!\n").unwrap();
     check_init_script(&machine, "reload", 0, "");
-    let start = Instant::now();
-    while !machine.stdout_of("cat /run/peermon/2981.log").contains("machines.txt") {
-        assert!(start.elapsed() < Duration::from_secs(10), "{}", machine.stdout_of("cat /run/peermon/2981.log"));
-        thread::sleep(Duration::from_millis(50));
-    }
+    eventually_within(Duration::from_secs(10), || {
+        let log = machine.stdout_of("cat /run/peermon/2981.log");
+        ensure(log.contains("machines.txt"), &log)
+    });
     for action in ["restart", "force-reload"] {
         let before = machine.daemons();
         check_init_script(&machine, action, 0, "");

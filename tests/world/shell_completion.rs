@@ -9,6 +9,7 @@ use crate::dns::server::is_installed;
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host_with_load, with_all_facts};
 use crate::skip;
+use crate::support::wait::{ensure, eventually};
 
 /// Command lines, each with the expected completions of its last word.
 const CASES: &[(&str, &str)] = &[
@@ -188,17 +189,11 @@ fn bash_tab_completes_line_on_terminal() {
     .unwrap();
     tmux(&["new-session", "-d", "-x", "150", "-y", "50", "bash --noprofile --rcfile rc -i"]);
     let wait_for_last_line = |expected: &str| {
-        let start = std::time::Instant::now();
-        loop {
+        eventually(|| {
             let screen = tmux(&["capture-pane", "-p"]);
-            let last_line =
-                screen.lines().rev().find(|line| !line.is_empty()).unwrap_or_default().trim_end().to_owned();
-            if last_line == expected || start.elapsed().as_secs() > 20 {
-                assert_eq!(last_line, expected, "{screen}");
-                return;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
+            let last_line = screen.lines().rev().find(|line| !line.is_empty()).unwrap_or_default().trim_end();
+            ensure(last_line == expected, format_args!("expected '{expected}':\n{screen}"))
+        });
     };
     for (input, completed) in [
         ("peermon query --policy=ran", "> peermon query --policy=random"),

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::command::{Outcome, binary};
 use crate::demo::Demo;
 use crate::real_ssh::Lab;
 use crate::skip;
+use crate::support::wait::{ensure, eventually, eventually_within};
 
 /// Freezes the demo's simulation, so that a test controls node2's GPU load through its files.
 const FREEZE_DEMO: &str = r#"
@@ -31,12 +31,11 @@ fn lab_with_free_gpus(free: usize) -> Option<Lab> {
 
 #[track_caller]
 fn wait_for_free_gpus(lab: &Lab, free: usize) {
-    let start = Instant::now();
     let query = "peermon query --where 'gpus > 0' --fields gpus_free --output csv";
-    while lab.shell(query).stdout != format!("gpus_free\n{free}\n") {
-        assert!(start.elapsed() < Duration::from_secs(60), "{:?}", lab.shell(query));
-        thread::sleep(Duration::from_millis(200));
-    }
+    eventually(|| {
+        let outcome = lab.shell(query);
+        ensure(outcome.stdout == format!("gpus_free\n{free}\n"), format_args!("{outcome:?}"))
+    });
 }
 
 #[test]
@@ -119,17 +118,12 @@ fn waiters_get_gpus_in_arrival_order() {
     let messages = lab.stdout_of("cat /tmp/first");
     assert!(messages.contains("smarterSSH: waiting: "), "{messages}");
     lab.stdout_of(&format!("{FREEZE_DEMO}use_gpu 2 0; echo 0 >$gpus/card2/device/mem_info_vram_used"));
-    let start = Instant::now();
-    while lab.shell("cat /tmp/order").stdout.is_empty() {
-        assert!(start.elapsed() < Duration::from_secs(60), "{}", lab.stdout_of("cat /tmp/first /tmp/second"));
-        thread::sleep(Duration::from_millis(100));
-    }
+    eventually(|| ensure(!lab.shell("cat /tmp/order").stdout.is_empty(), lab.stdout_of("cat /tmp/first /tmp/second")));
     assert_eq!(lab.stdout_of("cat /tmp/order"), "first 2\n");
     lab.stdout_of(&format!("{FREEZE_DEMO}use_gpu 1 0; echo 0 >$gpus/card1/device/mem_info_vram_used"));
-    while lab.stdout_of("cat /tmp/order").lines().count() < 2 {
-        assert!(start.elapsed() < Duration::from_secs(90), "{}", lab.stdout_of("cat /tmp/second"));
-        thread::sleep(Duration::from_millis(100));
-    }
+    eventually_within(Duration::from_secs(90), || {
+        ensure(lab.stdout_of("cat /tmp/order").lines().count() >= 2, lab.stdout_of("cat /tmp/second"))
+    });
     assert_eq!(lab.stdout_of("cat /tmp/order"), "first 2\nsecond 1\n");
     let Outcome { stderr, code, .. } = lab.shell("smarterSSH --gpu 4 --wait 1 -- true");
     assert_eq!(code, Some(125), "{stderr}");
@@ -157,11 +151,7 @@ fn placement_reaches_other_daemons_promptly() {
         binary().display()
     ));
     assert!(ssh_output.status.success(), "{ssh_output:?}");
-    let start = Instant::now();
-    while pending().is_empty() {
-        assert!(start.elapsed() < Duration::from_secs(10));
-        thread::sleep(Duration::from_millis(20));
-    }
+    eventually_within(Duration::from_secs(10), || ensure(!pending().is_empty(), "the peer lists no pending job"));
     assert!(pending().starts_with("node1,"), "{}", pending());
     demo.stop();
 }
@@ -182,11 +172,10 @@ exec /mnt/peermon "$@"
         r#"for host in node1 node2 node3; do start_sshd $host -o "SetEnv=SERVER=$host PATH=/tmp/wrapper:/usr/bin:/bin"; done"#,
     );
     lab.stdout_of("peermon drain 'node[2-3]' \"it's the fan!\"");
-    let start = Instant::now();
-    while !lab.stdout_of("peermon drain").contains("node[2-3]") {
-        assert!(start.elapsed() < Duration::from_secs(10), "{}", lab.stdout_of("peermon drain"));
-        thread::sleep(Duration::from_millis(50));
-    }
+    eventually_within(Duration::from_secs(10), || {
+        let listing = lab.stdout_of("peermon drain");
+        ensure(listing.contains("node[2-3]"), &listing)
+    });
     let listing = lab.stdout_of("peermon drain");
     assert!(listing.starts_with("REASON") && listing.contains("it's the fan!"), "{listing}");
     assert_eq!(lab.stdout_of("peermon query"), "node1\n");

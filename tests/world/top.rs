@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::Signal;
 use peermon::model::{HostState, HostView};
 use peermon::scheduler::placement::{Criteria, Policy, rank};
 use tempfile::TempDir;
@@ -14,9 +15,10 @@ use tempfile::TempDir;
 use crate::command::binary;
 use crate::dashboard::example;
 use crate::fake_daemon::FakeDaemon;
-use crate::private_daemon::PrivateDaemon;
 use crate::rows::{host_with_load, with_all_facts};
 use crate::skip;
+use crate::support::daemon::Host;
+use crate::support::wait::{ensure, eventually};
 
 /// Generous, because other tests run concurrently on as few as two cores.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -86,15 +88,10 @@ impl Pane {
     /// Waits until the screen satisfies `condition`, and returns it.
     #[track_caller]
     fn wait_for_screen(&self, description: &str, condition: impl Fn(&[String]) -> bool) -> Vec<String> {
-        let start = Instant::now();
-        loop {
+        eventually(|| {
             let lines = self.screen_lines();
-            if condition(&lines) {
-                return lines;
-            }
-            assert!(start.elapsed() < TIMEOUT, "{description}:\n{}", lines.join("\n"));
-            thread::sleep(Duration::from_millis(30));
-        }
+            if condition(&lines) { Ok(lines) } else { Err(format!("{description}:\n{}", lines.join("\n"))) }
+        })
     }
 }
 
@@ -153,11 +150,7 @@ fn sorts_and_filters_500_hosts_on_small_terminal() {
         pane.wait_for_screen("the narrow layout", |lines| lines.len() == 10 && screen_contains(lines, "node420"));
     assert!(lines.iter().all(|line| line.chars().count() <= 60) && lines[1].contains("AGE"), "{lines:?}");
     pane.press(&["q"]);
-    let start = Instant::now();
-    while !pane.screen_lines().is_empty() {
-        assert!(start.elapsed() < TIMEOUT, "top must exit");
-        thread::sleep(Duration::from_millis(30));
-    }
+    eventually(|| ensure(pane.screen_lines().is_empty(), "top must exit"));
 }
 
 #[test]
@@ -225,8 +218,8 @@ fn ctrl_z_suspends_and_fg_resumes() {
 
 #[test]
 fn d_prompts_for_reason_and_drains_host() {
-    let dir = tempfile::tempdir().unwrap();
-    let local_daemon = start_daemon(dir.path());
+    let mut local_daemon = Host::new();
+    local_daemon.start("alone");
     let Some(pane) = Pane::open(100, 10, &local_daemon.socket(), "") else { return };
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "alone"));
     pane.press(&["d"]);
@@ -249,35 +242,20 @@ fn exits_when_terminal_closes() {
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     let pid: u32 = pane.tmux(&["list-panes", "-F", "#{pane_pid}"]).trim().parse().unwrap();
     drop(pane);
-    let start = Instant::now();
-    while Path::new(&format!("/proc/{pid}")).exists() {
-        assert!(start.elapsed() < TIMEOUT, "process {pid} is still running");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// Starts a private daemon and waits for its socket.
-fn start_daemon(dir: &Path) -> PrivateDaemon {
-    let (daemon, start) = (PrivateDaemon::start(dir, "alone", 28881, None), Instant::now());
-    while !daemon.socket().exists() {
-        assert!(start.elapsed() < TIMEOUT);
-        thread::sleep(Duration::from_millis(20));
-    }
-    daemon
+    eventually(|| ensure(!Path::new(&format!("/proc/{pid}")).exists(), format!("process {pid} is still running")));
 }
 
 #[test]
 fn shows_stale_data_while_daemon_is_down() {
-    let dir = tempfile::tempdir().unwrap();
-    let first = start_daemon(dir.path());
-    let socket = first.socket();
-    let Some(pane) = Pane::open(100, 10, &socket, "") else { return };
+    let mut host = Host::new();
+    host.start("alone");
+    let Some(pane) = Pane::open(100, 10, &host.socket(), "") else { return };
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "alone") && lines[0].starts_with("1 host;"));
-    drop(first);
+    host.signal(Signal::SIGKILL);
     let lines = pane.wait_for_screen("the stale data warning", |lines| lines[0].contains("Stale data"));
     assert!(screen_contains(&lines, "alone"), "{lines:?}");
     pane.wait_for_screen("the age increases", |lines| screen_contains(lines, " 5s"));
-    let _second = start_daemon(dir.path());
+    host.start("alone");
     pane.wait_for_screen("the daemon is back", |lines| lines[0].starts_with("1 host;"));
 }
 

@@ -3,14 +3,15 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use domain::utils::base64;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::serve::{ChildGuard, TIMEOUT, free_port};
+use crate::support::ports::free_port;
+use crate::support::process::Process;
+use crate::support::wait::{DEADLINE, ensure, eventually};
 
 pub const DESKTOP: (u32, u32) = (1440, 900);
 pub const PHONE: (u32, u32) = (375, 667);
@@ -18,7 +19,7 @@ pub const PHONE: (u32, u32) = (375, 667);
 pub struct Browser {
     port: u16,
     session: String,
-    _driver: ChildGuard,
+    _driver: Process,
     profile: TempDir,
 }
 
@@ -30,14 +31,10 @@ impl Browser {
         let mut browser = Self {
             port,
             session: String::new(),
-            _driver: ChildGuard(driver.spawn().unwrap()),
+            _driver: Process(driver.spawn().unwrap()),
             profile: tempfile::tempdir().unwrap(),
         };
-        let start = Instant::now();
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(start.elapsed() < TIMEOUT);
-            thread::sleep(Duration::from_millis(50));
-        }
+        eventually(|| ensure(TcpStream::connect(("127.0.0.1", port)).is_ok(), "chromedriver is not listening"));
         let arguments = [
             "--headless=new",
             "--no-sandbox",
@@ -68,7 +65,7 @@ impl Browser {
             body.len()
         );
         stream.write_all((head + &body).as_bytes()).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
         // chromedriver keeps the connection open, so read exactly Content-Length bytes.
         let mut reader = BufReader::new(stream);
         let (mut line, mut length) = (String::new(), 0);
@@ -96,14 +93,11 @@ impl Browser {
     #[track_caller]
     pub fn wait_until(&self, script: &str, expected: &Value) -> Duration {
         let start = Instant::now();
-        loop {
+        eventually(|| {
             let actual = self.evaluate(script);
-            if actual == *expected {
-                return start.elapsed();
-            }
-            assert!(start.elapsed() < TIMEOUT, "{script}: {actual}, not {expected}");
-            thread::sleep(Duration::from_millis(100));
-        }
+            ensure(actual == *expected, format_args!("{script}: {actual}, not {expected}"))
+        });
+        start.elapsed()
     }
 
     pub fn visit(&self, port: u16, path: &str) {

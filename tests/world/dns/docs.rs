@@ -3,15 +3,16 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use peermon::config::FileSettings;
 
-use super::server::{Server, free_port, is_installed};
+use super::server::{Server, is_installed};
 use super::{SECRET, Updater, addresses, check_changed, key_block, lab_hosts};
 use crate::command::{Outcome, binary, check_failure};
 use crate::skip;
+use crate::support::ports::free_port;
+use crate::support::wait::{ensure, eventually};
 
 /// The page's code blocks that begin with ```` ```LANGUAGE ````.
 fn code_blocks(language: &str) -> Vec<String> {
@@ -134,25 +135,17 @@ fn updates_fail_while_zone_is_frozen() {
     check_quiet_and_refused(&run, &updater);
     let file = server.path("open.test.db");
     // BIND writes the zone file shortly after the freeze.
-    let start = Instant::now();
-    let text = loop {
+    let text = eventually(|| {
         let text = fs::read_to_string(&file).unwrap();
-        if text.contains("10.0.0.1") && text.contains("; serial") {
-            break text;
-        }
-        assert!(start.elapsed() < Duration::from_secs(20), "{text}");
-        thread::sleep(Duration::from_millis(20));
-    };
+        if text.contains("10.0.0.1") && text.contains("; serial") { Ok(text) } else { Err(text) }
+    });
     let (head, tail) = text.split_once("; serial").unwrap();
     let head = head.trim_end().trim_end_matches(|letter: char| letter.is_ascii_digit());
     fs::write(&file, format!("{head}1000 ; serial{tail}\nby-hand.open.test. IN A 192.0.2.9\n")).unwrap();
     // BIND compares modification times in whole seconds.
     fs::File::open(&file).unwrap().set_modified(SystemTime::now() + Duration::from_secs(5)).unwrap();
     rndc("thaw");
-    let start = Instant::now();
-    while server.record_set("by-hand.open.test A").is_empty() && start.elapsed() < Duration::from_secs(20) {
-        thread::sleep(Duration::from_millis(20));
-    }
+    eventually(|| ensure(!server.record_set("by-hand.open.test A").is_empty(), "the zone was not reloaded"));
     check_changed(&run(), "removed 10.0.0.1");
     assert_eq!(server.record_set("by-hand.open.test A"), ["192.0.2.9".to_owned()].into());
     assert_eq!(server.record_set("peermon.open.test A"), addresses(&[6, 7, 8, 9, 10]));

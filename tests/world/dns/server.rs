@@ -2,16 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-/// Longer than any of these servers takes to start or stop.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::ports::free_port;
+use crate::support::wait::{ensure, eventually};
 
 /// A running name server.
 pub struct Server {
@@ -141,12 +138,10 @@ impl Server {
         let mut command = (self.command)(self.dir.path());
         command.current_dir(self.dir.path()).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         self.child = Some(command.spawn().unwrap());
-        let deadline = Instant::now() + STARTUP_TIMEOUT;
-        while self.zones.iter().any(|zone| self.dig(&format!("{zone} SOA")).is_empty()) {
-            let has_ended = self.child.as_mut().is_none_or(|child| child.try_wait().unwrap().is_some());
-            assert!(Instant::now() < deadline && !has_ended, "{}", self.log());
-            thread::sleep(Duration::from_millis(20));
-        }
+        eventually(|| {
+            assert!(self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none()), "{}", self.log());
+            ensure(self.zones.iter().all(|zone| !self.dig(&format!("{zone} SOA")).is_empty()), self.log())
+        });
     }
 
     /// The path of a file in the server's directory.
@@ -212,15 +207,4 @@ impl Drop for Server {
 pub fn is_installed(program: &str) -> bool {
     let contains_program = |dir: &str| Path::new(dir).join(program).exists();
     std::env::var("PATH").unwrap_or_default().split(':').any(contains_program)
-}
-
-/// A port that is currently free for both UDP and TCP.
-pub fn free_port() -> u16 {
-    loop {
-        let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let port = udp.local_addr().unwrap().port();
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return port;
-        }
-    }
 }

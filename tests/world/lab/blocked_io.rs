@@ -24,6 +24,7 @@ use peermon::model::HostState;
 use super::harness::{Host, Lab};
 use super::in_lab;
 use crate::skip;
+use crate::support::wait::{ensure, eventually_within};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -276,12 +277,10 @@ fn check_serves_with_blocked_log(lab: &Lab, daemon: &mut RedirectedDaemon) {
     send_sighup(daemon.0.id());
     check_keeps_gossiping(lab, "host-1", SECOND * 7);
     check_hang_is_reported(&lab[0], "writing the log to stderr", "daemon");
-    let start = Instant::now();
     daemon.signal(Signal::SIGTERM);
-    while daemon.0.try_wait().unwrap().is_none() {
-        assert!(start.elapsed() < SECOND + SECOND / 2, "the daemon did not exit on SIGTERM");
-        thread::sleep(Duration::from_millis(10));
-    }
+    eventually_within(SECOND + SECOND / 2, || {
+        ensure(!daemon.0.try_wait().unwrap().is_none(), "the daemon did not exit on SIGTERM")
+    });
     assert_eq!(daemon.0.wait().unwrap().code(), Some(0));
 }
 

@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::command::{Sandbox, check_failure};
 use crate::readme::{check_links, check_mentioned_commands, code_blocks};
 
 use super::ssh_lab::{Homes, SshLab};
+use crate::support::wait::{ensure, eventually};
 
 #[test]
 fn invalid_host_lists_are_rejected_before_ssh_runs() {
@@ -82,11 +83,7 @@ fn concurrent_down_commands_remove_both_hosts() {
     let down = |host: &str| sandbox.peermon(&format!("net down {host}")).env("PEERMON_SSH", &ssh).spawn().unwrap();
 
     let first = down("node1");
-    let start = Instant::now();
-    while !sandbox.home.path().join("began").exists() {
-        assert!(start.elapsed() < Duration::from_secs(30));
-        thread::sleep(Duration::from_millis(10));
-    }
+    eventually(|| ensure(sandbox.home.path().join("began").exists(), "the first ssh has not started"));
     let second = down("node2");
     // Give the second command time to block on the lock.
     thread::sleep(Duration::from_millis(500));

@@ -3,6 +3,7 @@
 use crate::command::Outcome;
 
 use super::ssh_lab::{Homes, SshLab};
+use crate::support::wait::{ensure, eventually};
 
 /// Checks that `host` is reported as failed with this message and hint.
 #[track_caller]
@@ -255,13 +256,7 @@ fn ssh_banner_does_not_hide_errors() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     lab.stdout_on(1, "printf 'Authorized use only!\\n\\n(all is logged)\\n' >/mnt/lab/banner; echo 'Banner /mnt/lab/banner' >>/mnt/lab/node1/sshd_config; kill -HUP $(cat /mnt/lab/node1/sshd)");
     let run = |line: &str| lab.run_as("ada", line);
-    for _ in 0..100 {
-        if run("ssh node1 true").stderr.contains("all is logged") {
-            break;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    assert!(run("ssh node1 true").stderr.contains("all is logged"));
+    eventually(|| ensure(run("ssh node1 true").stderr.contains("all is logged"), "no banner"));
     lab.stdout_as("ada", "printf 'Host node1\nStdinNull yes\n' >>~/.ssh/config");
     let up = run("peermon net up node1");
     check_failed(&up, "node1", "did not run the setup script (no output)", "turn off StdinNull");

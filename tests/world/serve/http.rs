@@ -10,15 +10,16 @@ use peermon::model::{HostState, HostView};
 use serde_json::json;
 
 use super::server::Server;
-use super::{TIMEOUT, free_port};
 use crate::command::run_against;
 use crate::dashboard::example;
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host, host_with_load};
+use crate::support::ports::free_port;
+use crate::support::wait::DEADLINE;
 
 fn send_raw(port: u16, request: &str) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = Vec::new();
     // A server that refuses a request without reading all of it resets the connection.

@@ -2,7 +2,6 @@
 
 mod alerts;
 mod http;
-mod process;
 mod prometheus;
 pub mod server;
 
@@ -13,7 +12,6 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -23,13 +21,15 @@ use crate::command::binary;
 use crate::demo::Demo;
 use crate::readme::code_blocks;
 use crate::skip;
-pub use process::{ChildGuard, TIMEOUT, free_port};
+use crate::support::ports::free_port;
+use crate::support::process::Process;
+use crate::support::wait::{ensure, eventually};
 use prometheus::{Prometheus, lint_metrics};
 
 /// A demo of four hosts with `peermon serve` in front of it.
 pub struct DemoServer {
     demo: Demo,
-    server: ChildGuard,
+    server: Process,
     pub port: u16,
     agent_port: u16,
     pub dir: TempDir,
@@ -50,19 +50,14 @@ impl DemoServer {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let demo_server =
-            Self { demo, server: ChildGuard(server), port, agent_port, dir: tempfile::tempdir().unwrap() };
+        let demo_server = Self { demo, server: Process(server), port, agent_port, dir: tempfile::tempdir().unwrap() };
         demo_server.wait_until("the server listens", || TcpStream::connect(("127.0.0.1", demo_server.port)).is_ok());
         demo_server
     }
 
     #[track_caller]
     pub fn wait_until(&self, description: &str, condition: impl Fn() -> bool) {
-        let start = Instant::now();
-        while !condition() {
-            assert!(start.elapsed() < TIMEOUT, "{description}");
-            thread::sleep(Duration::from_millis(100));
-        }
+        eventually(|| ensure(condition(), description));
     }
 
     /// Sends a raw request and returns the head and the body of the response.
@@ -205,7 +200,7 @@ fn haproxy_tracks_drained_and_dead_hosts() {
         socket.display()
     );
     let config = server.write_file("haproxy.cfg", &config);
-    let _haproxy = ChildGuard(
+    let _haproxy = Process(
         Command::new("haproxy")
             .args(["-f", &config, "-db"])
             .stdout(Stdio::null())
@@ -249,7 +244,7 @@ fn dashboard_works_behind_proxy_under_subpath() {
     );
     let config = server.write_file("nginx.conf", &config);
     let _nginx =
-        ChildGuard(Command::new("nginx").args(["-c", &config, "-e", "stderr"]).stderr(Stdio::null()).spawn().unwrap());
+        Process(Command::new("nginx").args(["-c", &config, "-e", "stderr"]).stderr(Stdio::null()).spawn().unwrap());
     server.wait_until("the server listens", || TcpStream::connect(("127.0.0.1", port)).is_ok());
     let get = |path: &str| http_request(port, &format!("GET {path} HTTP/1.0\r\nHost: www.example.edu\r\n\r\n")).1;
     assert!(get("/lab/").contains("src=\"assets/main.js\""));

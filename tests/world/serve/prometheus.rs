@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::{ChildGuard, free_port, http_request};
+use super::{Process, free_port, http_request};
 
 pub struct Prometheus {
     port: u16,
-    _process: ChildGuard,
+    _process: Process,
 }
 
 impl Prometheus {
@@ -27,7 +27,7 @@ impl Prometheus {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        Self { port, _process: ChildGuard(process) }
+        Self { port, _process: Process(process) }
     }
 
     /// Null until the server is ready.

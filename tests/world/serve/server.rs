@@ -5,16 +5,17 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use super::{ChildGuard, http_request};
+use super::http_request;
 use crate::command::Sandbox;
 use crate::fake_daemon::FakeDaemon;
+use crate::support::process::Process;
 
 pub struct Server {
     /// Zero on a Unix socket.
     pub port: u16,
     /// What it printed before it was ready.
     pub warnings: String,
-    _process: ChildGuard,
+    _process: Process,
     _sandbox: Sandbox,
 }
 
@@ -24,7 +25,7 @@ impl Server {
         let sandbox = Sandbox::new();
         let listen = if options.contains("--listen") { "" } else { "--listen 0" };
         let mut command = sandbox.peermon(&format!("serve {listen} {options} --socket"));
-        let mut process = ChildGuard(command.arg(daemon.socket()).stderr(Stdio::piped()).spawn().unwrap());
+        let mut process = Process(command.arg(daemon.socket()).stderr(Stdio::piped()).spawn().unwrap());
         let mut warnings = String::new();
         for line in BufReader::new(process.0.stderr.take().unwrap()).lines().map(Result::unwrap) {
             if line.contains("listening on") {
