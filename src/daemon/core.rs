@@ -13,15 +13,17 @@ use nix::poll::PollTimeout;
 use tracing::{debug, error, info, warn};
 
 use super::clients::snapshot::{ProbeResults, Snapshot, SnapshotRequest};
+use super::command::{CoreCommand, ReloadedConfig};
+use super::file_limit::SPARE_FDS_THRESHOLD;
 use super::files::ConfigFiles;
 use super::log::{self, RejectSummary};
-use super::net::address::{AddressTracker, ResolvedSeeds};
+use super::net::address::AddressTracker;
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
 use super::notify;
 use super::placements::RecentPlacements;
-use super::reload::{ReloadState, ReloadedConfig};
-use super::reservations::{Call, ReservationService};
+use super::reload::ReloadState;
+use super::reservations::ReservationService;
 use super::sensors::Sensors;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
@@ -33,7 +35,7 @@ use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::Input;
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::facts::{self, FactSource, HostFacts, Presence};
-use crate::model::{BackfillMessage, Destination, Message, NodeId, OptionalFacts, Row, Timestamp};
+use crate::model::{Destination, Message, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
@@ -50,27 +52,6 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Minimum time between reloads, however often SIGHUP arrives.
 const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(1);
-
-/// A message from another thread to the core.
-#[derive(Debug)]
-pub(super) enum CoreCommand {
-    /// The result of a reload.
-    ReloadFinished(Result<Box<ReloadedConfig>, String>),
-    /// Facts from a helper process.
-    ExternalFacts(FactSource, OptionalFacts),
-    /// A client's reservation request.
-    Reservation(Call),
-    /// The host was drained or undrained.
-    Drained(Option<DrainRecord>),
-    /// Local clients placed this many jobs on these hosts.
-    Placed(Vec<(NodeId, u8)>),
-    /// History backfill messages to send.
-    Backfill(Vec<(NodeId, BackfillMessage)>),
-    /// The lines of machines.txt, resolved.
-    Seeds(ResolvedSeeds),
-    /// Announce the departure and stop (SIGTERM, SIGINT).
-    Stop,
-}
 
 /// The state of the core thread.
 #[derive(Debug)]
@@ -465,7 +446,7 @@ impl Core {
 
 /// Uses epoll if a descriptor can be spared for it.
 fn create_poller<'a>(descriptors: &[BorrowedFd<'a>], file_limit: u64) -> Poller<'a> {
-    let epoll = if file_limit < startup::SPARE_FDS_THRESHOLD {
+    let epoll = if file_limit < SPARE_FDS_THRESHOLD {
         Err(format!("the limit of {file_limit} open files leaves none for epoll"))
     } else {
         Poller::epoll(descriptors).map_err(|error| format!("cannot use epoll: {error}"))

@@ -1,4 +1,4 @@
-//! The daemon: threads and sockets around one [`crate::member::Membership`].
+//! The daemon: threads and sockets around one [`crate::cluster::membership::Membership`].
 //!
 //! [`run`] binds ports, drops privileges and reads the configuration (`startup`), starts the `threads` and waits for
 //! signals. Only `core` touches the gossip state. Work that can block has its own threads: `sensors`, `reload`,
@@ -8,7 +8,9 @@
 #![allow(clippy::disallowed_methods, reason = "I/O layer: starts threads")]
 
 mod clients;
+mod command;
 mod core;
+mod file_limit;
 mod files;
 mod hints;
 mod log;

@@ -8,28 +8,17 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use super::core::CoreCommand;
+use super::command::{CoreCommand, ReloadedConfig};
 use super::files::{read_keyring, read_seeds, read_valid_ips};
 use super::stalls::StallTracker;
 use super::waker::WakingSender;
-use crate::cluster::session::Keyring;
 use crate::config::paths::DaemonPaths;
-use crate::config::seeds::HostAddress;
 use crate::config::{DaemonConfigSources, DaemonSettings};
-use crate::model::{NetworkList, Timestamp};
+use crate::model::Timestamp;
 use crate::os::fs::fuse;
 
 /// After this long, the reload is logged as blocked and systemd is notified that the daemon is ready.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The reloaded configuration.
-#[derive(Debug)]
-pub(super) struct ReloadedConfig {
-    pub settings: DaemonSettings,
-    pub seeds: Vec<HostAddress>,
-    pub allowed_networks: NetworkList,
-    pub keyring: Keyring,
-}
 
 /// Whether the files are being read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,15 +5,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, thread};
 
-use crossbeam::channel::{self, Receiver, Sender};
+use crossbeam::channel::{self, Receiver};
 
 use super::clients::snapshot::TooBusy;
-use super::core::CoreCommand;
+use super::command::{Call, CoreCommand, Operation};
 use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::Input;
-use crate::model::reservation::{Hold, HoldAnswer, Topic};
-use crate::model::{Claim, NodeId, Timestamp};
+use crate::model::Timestamp;
+use crate::model::reservation::{HoldAnswer, Topic};
 use crate::os::clock;
 use crate::os::process::processes;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
@@ -31,23 +31,6 @@ const IDLE_TICK: Duration = Duration::from_secs(1);
 
 /// Number of user names cached.
 const NAMES_MAX: usize = 256;
-
-/// What a client asks of the ledger or the forwarder.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Operation {
-    Claim(NodeId, Claim),
-    Hold(Hold),
-    Release(u64),
-    Subscribe(Topic),
-}
-
-/// An operation on its way to the core thread.
-#[derive(Debug)]
-pub(super) struct Call {
-    operation: Operation,
-    client: ClientProcess,
-    reply: Sender<Reply>,
-}
 
 /// Creates the two ends.
 pub(super) fn create_link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationService, ReservationLink)> {

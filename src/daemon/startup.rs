@@ -9,6 +9,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::gethostname;
 use tracing::{info, warn};
 
+use super::file_limit::FILE_LIMIT_TARGET;
 use super::files::{FilesError, read_keyring, read_seeds, read_valid_ips};
 use super::log::Log;
 use super::net::address::{self, AddressTracker, IdentityError};
@@ -24,12 +25,6 @@ use crate::os::clock;
 use crate::os::fs::runtime::{self, Access, ClaimError, ClientSocket, PidFile};
 use crate::os::net::sockets::{BindError, GossipSockets};
 use crate::os::process::privileges::{self, Account, DropError, MemoryProtection};
-
-/// File descriptors needed for the maximum number of clients.
-const FILE_LIMIT_TARGET: u64 = 2_048;
-
-/// Below this limit, descriptors that only save CPU time are left for sampling and clients.
-pub(super) const SPARE_FDS_THRESHOLD: u64 = 64;
 
 /// Why a daemon did not start.
 #[derive(Debug, thiserror::Error)]

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use super::row_cache::RowCache;
 use super::snapshot::{ProbeResults, Snapshot, SnapshotReader, TooBusy};
-use crate::daemon::core::CoreCommand;
+use crate::daemon::command::{CoreCommand, Operation};
 use crate::daemon::files::ConfigFiles;
 use crate::daemon::net::seeds::SeedLine;
-use crate::daemon::reservations::{Operation, ReservationLink};
+use crate::daemon::reservations::ReservationLink;
 use crate::daemon::shared::SharedState;
 use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;

@@ -8,6 +8,7 @@ use tracing::warn;
 use super::scan_gate::ScanGate;
 use crate::cluster::gossip::Identity;
 use crate::config::{DaemonSettings, FileSource};
+use crate::daemon::command::ResolvedSeeds;
 use crate::facts::HostFacts;
 use crate::model::{
     Age, Body, Endpoint, Family, HostMetadata, HostName, Label, NetworkList, SessionId, Timestamp, Version,
@@ -70,14 +71,6 @@ pub(crate) struct AddressTracker {
     scan_gate: ScanGate,
     /// The last result of [`Self::metadata_capacity`], which every sample needs, and the identity that it is for.
     cached_capacity: Option<(Identity, usize)>,
-}
-
-/// The seed addresses resolved so far.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ResolvedSeeds {
-    pub addresses: Vec<SocketAddr>,
-    /// Whether some names do not resolve yet.
-    pub is_unresolved: bool,
 }
 
 /// Whether an address is being advertised.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tracing::info;
 
-use crate::daemon::startup::SPARE_FDS_THRESHOLD;
+use crate::daemon::file_limit::SPARE_FDS_THRESHOLD;
 use crate::model::Timestamp;
 use crate::os::net::netlink::NetworkChanges;
 

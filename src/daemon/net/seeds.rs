@@ -8,10 +8,9 @@ use std::time::Duration;
 use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use tracing::{debug, info};
 
-use super::address::ResolvedSeeds;
 use super::discovery;
 use crate::config::seeds::HostAddress;
-use crate::daemon::core::CoreCommand;
+use crate::daemon::command::{CoreCommand, ResolvedSeeds};
 use crate::daemon::waker::WakingSender;
 use crate::model::HostName;
 use crate::os::clock;

@@ -1,0 +1,70 @@
+//! The messages that other threads send to the core thread.
+
+use std::net::SocketAddr;
+
+use crossbeam::channel::Sender;
+
+use super::store::drain::DrainRecord;
+use crate::cluster::session::Keyring;
+use crate::config::DaemonSettings;
+use crate::config::seeds::HostAddress;
+use crate::facts::FactSource;
+use crate::model::reservation::{Hold, Topic};
+use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
+use crate::scheduler::placement::pending::ClientProcess;
+use crate::wire::client::Reply;
+
+/// A message from another thread to the core.
+#[derive(Debug)]
+pub(super) enum CoreCommand {
+    /// The result of a reload.
+    ReloadFinished(Result<Box<ReloadedConfig>, String>),
+    /// Facts from a helper process.
+    ExternalFacts(FactSource, OptionalFacts),
+    /// A client's reservation request.
+    Reservation(Call),
+    /// The host was drained or undrained.
+    Drained(Option<DrainRecord>),
+    /// Local clients placed this many jobs on these hosts.
+    Placed(Vec<(NodeId, u8)>),
+    /// History backfill messages to send.
+    Backfill(Vec<(NodeId, BackfillMessage)>),
+    /// The lines of machines.txt, resolved.
+    Seeds(ResolvedSeeds),
+    /// Announce the departure and stop (SIGTERM, SIGINT).
+    Stop,
+}
+
+/// The reloaded configuration.
+#[derive(Debug)]
+pub(super) struct ReloadedConfig {
+    pub settings: DaemonSettings,
+    pub seeds: Vec<HostAddress>,
+    pub allowed_networks: NetworkList,
+    pub keyring: Keyring,
+}
+
+/// What a client asks of the ledger or the forwarder.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Operation {
+    Claim(NodeId, Claim),
+    Hold(Hold),
+    Release(u64),
+    Subscribe(Topic),
+}
+
+/// An operation on its way to the core thread.
+#[derive(Debug)]
+pub(super) struct Call {
+    pub operation: Operation,
+    pub client: ClientProcess,
+    pub reply: Sender<Reply>,
+}
+
+/// The seed addresses resolved so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ResolvedSeeds {
+    pub addresses: Vec<SocketAddr>,
+    /// Whether some names do not resolve yet.
+    pub is_unresolved: bool,
+}
