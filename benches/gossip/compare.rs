@@ -1,7 +1,8 @@
 //! Compares peermon with a model of the original PeerMon and with the theoretical minimum traffic.
 
-use peermon::cluster::sim::original::{self, PeerSelection};
+use peermon::cluster::sim::original::PeerSelection;
 
+use crate::original_model;
 use crate::rows::{Effort, Report, seconds};
 use crate::steady_state::{measure_steady_state, measure_with_stand_ins};
 
@@ -35,8 +36,8 @@ pub fn compare_designs(_: &mut Report, effort: Effort) {
         let peermon_cell = format!("{rate:.0} {:.2} {:.2}", survey.mean_age(), survey.age_percentile(99.0));
         let rounds = if hosts > 2_000 { 12 } else { 30 };
         let [random, heuristics] = [PeerSelection::Random, PeerSelection::Heuristic]
-            .map(|choice| original::run(1, hosts, seconds(interval), rounds, choice));
-        let format_outcome = |outcome: &original::Outcome| {
+            .map(|choice| original_model::run(1, hosts, seconds(interval), rounds, choice));
+        let format_outcome = |outcome: &original_model::Outcome| {
             format!(
                 "{:.0} {:.2} {:.2} {:.1} ‰",
                 outcome.bytes_per_second, outcome.mean_age, outcome.p99_age, outcome.missing_permille

@@ -3,6 +3,7 @@
 use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
 
+use crate::fleet_ext::FleetExt;
 use crate::rng::TestRng;
 use crate::rows::{Effort, Report, converged_fleet, seconds, seconds_until_excluded};
 

@@ -10,7 +10,12 @@
 
 mod compare;
 mod events;
+#[allow(dead_code, reason = "shared with the tests")]
+#[path = "../../tests/fleets/fleet_ext.rs"]
+mod fleet_ext;
 mod network_load;
+#[path = "../../tests/fleets/original_model.rs"]
+mod original_model;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/fleets/rng.rs"]
 mod rng;

@@ -6,6 +6,7 @@ use peermon::cluster::gossip::Mechanism;
 use peermon::cluster::sim::{Fleet, HybridFleet};
 
 use crate::events::crash_ten_percent;
+use crate::fleet_ext::FleetExt;
 use crate::rows::{Effort, Report, converge, seconds, seconds_until_excluded};
 
 /// The idle timeout of a UDP connection tracking entry in Linux (`nf_conntrack_udp_timeout_stream`). Each pair of hosts

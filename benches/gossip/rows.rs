@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use peermon::cluster::sim::Fleet;
 
+use crate::fleet_ext::FleetExt;
+
 /// The size of a benchmark run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Effort {

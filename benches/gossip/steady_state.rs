@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use peermon::cluster::sim::{Fleet, HybridFleet, Survey};
 
+use crate::fleet_ext::FleetExt;
 use crate::rows::{Effort, Report, converge, converged_fleet, seconds};
 
 /// Measures traffic and data age without packet loss and with 30 % loss.

@@ -7,6 +7,7 @@ use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
 use peermon::wire::datagram::decode as decode_datagram;
 
+use crate::fleet_ext::FleetExt;
 use crate::plaintexts;
 use crate::rows::{Effort, Report, converged_fleet, seconds};
 

@@ -23,6 +23,9 @@ mod rows;
 mod selection;
 
 mod daemons;
+#[allow(dead_code, reason = "shared with the tests")]
+#[path = "../../tests/fleets/fleet_ext.rs"]
+mod fleet_ext;
 mod fleets;
 
 use std::process::ExitCode;

@@ -24,7 +24,7 @@ pub mod parse;
 mod record;
 #[doc(hidden)]
 pub mod reservation;
-mod rng;
+pub(crate) mod rng;
 mod row;
 mod serde_adapters;
 mod time;

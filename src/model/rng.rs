@@ -7,7 +7,7 @@ use rand_pcg::Pcg64Mcg;
 
 /// A seeded generator and the few operations that gossip and ranking need.
 #[derive(Clone, Debug)]
-pub(crate) struct SeededRng(Pcg64Mcg);
+pub struct SeededRng(Pcg64Mcg);
 
 impl SeededRng {
     pub fn new(seed: u64) -> Self {

@@ -12,6 +12,7 @@ use peermon::model::{
 };
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 const ATTACKER: usize = 3;
 const VICTIM: usize = 7;

@@ -9,6 +9,7 @@ use peermon::model::{
 };
 
 use super::{POLL_INTERVAL, converged_fleet, seconds, unsigned_fleet};
+use crate::fleet_ext::FleetExt;
 use crate::forged::forged_records;
 
 /// The last counter of a session.

@@ -6,6 +6,7 @@ use peermon::cluster::sim::Fleet;
 use peermon::model::{HostState, Message, NodeId};
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 /// Runs until no host lists `id` as available.
 fn run_until_excluded(fleet: &mut Fleet, id: NodeId, limit: f64) -> Option<Duration> {

@@ -5,6 +5,7 @@ use peermon::cluster::sim::Fleet;
 use peermon::model::{HostState, NetworkList};
 
 use super::{POLL_INTERVAL, converge, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 /// Partitions off the first `part` hosts for `rounds`. After healing, the fleet must converge within 2 T + 5 s.
 #[track_caller]

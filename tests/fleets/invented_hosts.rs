@@ -6,6 +6,7 @@ use peermon::cluster::sim::{Fleet, Survey};
 use peermon::model::Message;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 use crate::forged::invented_records;
 
 const INVENTED_HOSTS: u32 = 2_000;

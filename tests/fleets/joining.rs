@@ -5,6 +5,7 @@ use std::time::Duration;
 use peermon::cluster::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 #[track_caller]
 fn check_cold_start(hosts: usize, interval: f64, loss: u32, limit: f64) {

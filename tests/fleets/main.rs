@@ -13,6 +13,7 @@ mod authentication;
 mod bounds;
 mod crashes;
 mod faults;
+mod fleet_ext;
 mod forged;
 mod fuzz;
 mod handshakes;
@@ -20,6 +21,9 @@ mod invented_hosts;
 mod isolation;
 mod joining;
 mod mixed;
+mod original;
+#[allow(dead_code, reason = "shared with the benchmarks")]
+mod original_model;
 mod placement;
 mod reachability;
 mod rejoining;
@@ -32,6 +36,8 @@ mod trust;
 use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
+
+use fleet_ext::FleetExt;
 
 /// How often a fleet is polled for a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -13,6 +13,7 @@ use peermon::model::NodeId;
 use super::rng::TestRng;
 use super::trust::keyring;
 use super::{converge, seconds};
+use crate::fleet_ext::FleetExt;
 
 /// Fault episodes per seed. All faults are repaired between episodes.
 const EPISODES: usize = 6;

@@ -7,6 +7,7 @@ use peermon::cluster::sim::Fleet;
 use peermon::facts::{CheckLevel, CheckResult, Gpu, Gpus, HostFacts, PlacedJobs, may_drain};
 use peermon::model::{Claim, ClaimAnswer};
 
+use crate::fleet_ext::FleetExt;
 use crate::{converged_fleet, seconds};
 
 /// The delay that the `rush` tests assume when fifty users of fifty daemons choose within a second.

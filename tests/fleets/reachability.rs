@@ -8,6 +8,7 @@ use peermon::cluster::sim::Fleet;
 use peermon::model::Timestamp;
 
 use super::{converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 /// Which links are cut.
 #[derive(Clone, Copy, Debug)]

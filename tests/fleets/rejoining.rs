@@ -3,6 +3,7 @@
 use peermon::cluster::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 /// Takes the last host down for `absence` seconds and restarts it. The fleet must converge within `limit` seconds.
 #[track_caller]

@@ -4,6 +4,7 @@ use peermon::cluster::sim::Fleet;
 use peermon::facts::drain_of;
 
 use super::{converge, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 /// Samples all pairs four times a round for `rounds`, and checks the protocol's targets.
 #[track_caller]

@@ -6,6 +6,7 @@ use peermon::cluster::sim::Fleet;
 use peermon::model::{HostView, NodeId};
 
 use super::{POLL_INTERVAL, converge, converged_fleet, seconds};
+use crate::fleet_ext::FleetExt;
 
 /// A session counter just below the threshold for starting a new session.
 const NEARLY_EXHAUSTED_COUNTER: u32 = u32::MAX - (1 << 20) - 20;

@@ -11,6 +11,7 @@ use peermon::model::{Destination, Endpoint, KnownVersion, Message, NodeId, Times
 
 use super::rng::TestRng;
 use super::{POLL_INTERVAL, converge, converged_fleet, seconds, unsigned_fleet};
+use crate::fleet_ext::FleetExt;
 use crate::forged::{forged_records, invented_records};
 
 pub(super) fn keyring(numbers: &[u8]) -> Keyring {

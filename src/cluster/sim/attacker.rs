@@ -137,10 +137,4 @@ impl Fleet {
     pub fn table_size(&self, host: usize) -> usize {
         self.hosts[host].daemon.as_ref().map_or(0, |daemon| daemon.node().table_size())
     }
-
-    /// The id of a host that listens at `address`.
-    #[must_use]
-    pub fn id_at(address: SocketAddr) -> NodeId {
-        NodeId::derive(address.ip(), address.port(), 0)
-    }
 }

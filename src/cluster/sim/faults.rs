@@ -33,12 +33,6 @@ impl Fleet {
         self
     }
 
-    /// Starts a machine's daemon after `duration`, unless one is running then.
-    pub fn start_after(&mut self, host: usize, duration: Duration) -> &mut Self {
-        self.world.schedule(self.world.now.after(duration), host, SimEvent::Start);
-        self
-    }
-
     /// `kill -9`: the process is gone, and the machine reports the port as closed.
     pub fn kill(&mut self, host: usize) -> &mut Self {
         self.hosts[host].kill_daemon();

@@ -93,13 +93,6 @@ impl Fleet {
         self
     }
 
-    /// Sets the maximum datagram size of new hosts.
-    #[must_use]
-    pub fn max_datagram(mut self, bytes: usize) -> Self {
-        self.plan.max_datagram = bytes;
-        self
-    }
-
     /// Adds hosts and starts them.
     #[must_use]
     pub fn hosts(mut self, count: usize) -> Self {
@@ -185,25 +178,6 @@ impl Fleet {
     /// Advances time by this many intervals, using the T that was set last.
     pub fn run_rounds(&mut self, rounds: u32) -> &mut Self {
         self.run(self.plan.interval * rounds)
-    }
-
-    /// Advances time until `condition` holds, checking every `step`. Returns the time taken, or `None` after `limit`.
-    pub fn run_until(
-        &mut self,
-        limit: Duration,
-        step: Duration,
-        mut condition: impl FnMut(&Self) -> bool,
-    ) -> Option<Duration> {
-        let start = self.world.now;
-        loop {
-            if condition(self) {
-                return Some(self.world.now.since(start));
-            }
-            if self.world.now.since(start) >= limit {
-                return None;
-            }
-            self.run(step);
-        }
     }
 
     /// T of the hosts that were added last.

@@ -248,15 +248,6 @@ impl Fleet {
         self.live_hosts().filter(|observer| lists_as_available(observer) == Some(true)).count()
     }
 
-    /// The number of pairs of live hosts in which one lacks the other: the entry is missing or unavailable or, for a
-    /// collector, dead or left.
-    #[must_use]
-    pub fn missing_pairs(&self) -> u64 {
-        let mut survey = Survey::default();
-        survey.sample(self, Duration::from_secs(1));
-        survey.missing
-    }
-
     /// Whether every live host lists every live host as available.
     #[must_use]
     pub fn is_converged(&self) -> bool {
@@ -272,34 +263,6 @@ impl Fleet {
             });
             known.count() == live_hosts.len()
         })
-    }
-
-    /// # Panics
-    /// If a live host does not list another one as available. The message has some examples and the seed.
-    #[track_caller]
-    pub fn assert_converged(&self) {
-        let missing: Vec<String> = self
-            .live_hosts()
-            .flat_map(|observer| self.live_hosts().map(move |subject| (observer, subject)))
-            .filter_map(|(observer, subject)| {
-                let view = self.view(observer, self.id(subject));
-                let known = view.as_ref().is_some_and(|view| view.state.is_available());
-                (!known).then(|| format!("{observer} about {subject}: {:?}", view.map(|view| view.state)))
-            })
-            .take(8)
-            .collect();
-        assert!(missing.is_empty(), "seed {}, at {:?}: {missing:?}", self.seed(), self.elapsed());
-    }
-
-    /// Runs for `duration` and samples all pairs every `sample_interval`. Ages are counted in [`Fleet::round_length`].
-    pub fn survey(&mut self, duration: Duration, sample_interval: Duration) -> Survey {
-        let mut survey = Survey::default();
-        let end = self.elapsed() + duration;
-        while self.elapsed() < end {
-            self.run(sample_interval);
-            survey.sample(self, self.round_length());
-        }
-        survey
     }
 
     /// Datagrams and bytes of one host since it was added.
@@ -344,12 +307,6 @@ impl Fleet {
     #[must_use]
     pub fn traffic_by_kind(&self) -> &BTreeMap<&'static str, (u64, u64)> {
         &self.world.traffic_by_kind
-    }
-
-    /// The number of hosts that are still in their initial sync.
-    #[must_use]
-    pub fn joining_count(&self) -> usize {
-        self.hosts.iter().filter_map(|host| host.daemon.as_ref()).filter(|daemon| daemon.node().is_joining()).count()
     }
 
     /// The rejected datagrams of all hosts, by reason.

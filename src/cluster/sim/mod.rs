@@ -1,7 +1,7 @@
 //! A deterministic simulator that uses the real protocol, encoding and encryption. This module does no I/O.
 //!
 //! [`Fleet`] runs any number of hosts in one thread in virtual time, each with the daemon's
-//! [`crate::member::Membership`]. A run depends only on its seed, so failures can be replayed and identical runs have
+//! [`crate::cluster::membership::Membership`]. A run depends only on its seed, so failures can be replayed and identical runs have
 //! the same [`Fleet::fingerprint`].
 //!
 //! ```
@@ -12,7 +12,7 @@
 //! fleet.run_rounds(4);
 //! fleet.partition(6).run_rounds(10);
 //! fleet.heal().run_rounds(3);
-//! fleet.assert_converged();
+//! assert!(fleet.is_converged());
 //! ```
 //!
 //! - `fleet`, `host`: the fleet and its hosts.
@@ -40,6 +40,7 @@ mod rivals;
 mod scenario;
 mod world;
 
+pub use crate::model::rng::SeededRng;
 pub use attacker::Datagram;
 pub use faults::VmSnapshot;
 pub use fleet::Fleet;
@@ -47,4 +48,5 @@ pub use hybrid_fleet::HybridFleet;
 pub use measure::Survey;
 pub use neighbours::Lookups;
 pub use network::{FRAMING_BYTES, HostTraffic};
+pub use rivals::{DATAGRAM_BYTES, REPORT_BYTES, SEAL_BYTES};
 pub use scenario::{FULL_SIMULATION_MAX, Partition, Scenario, SimulationResults, SystemModel};

@@ -102,12 +102,6 @@ impl Node {
         self.components.local_host.configured_metadata()
     }
 
-    /// Whether the initial sync is still running.
-    #[must_use]
-    pub fn is_joining(&self) -> bool {
-        self.components.initial_sync.is_joining()
-    }
-
     /// The number of table entries, including unverified ones. At most [`crate::cluster::gossip::HOSTS_MAX`].
     #[must_use]
     pub fn table_size(&self) -> usize {

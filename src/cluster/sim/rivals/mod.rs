@@ -15,9 +15,9 @@ use super::network::{FRAMING_BYTES, HostTraffic, Network};
 use super::scenario::{Scenario, SimulatedLab};
 
 /// The size of a CBOR report with its age, and the encryption overhead of a datagram.
-pub(super) const REPORT_BYTES: u64 = 26;
-pub(super) const SEAL_BYTES: u64 = 36;
-pub(super) const DATAGRAM_BYTES: u64 = 1_200;
+pub const REPORT_BYTES: u64 = 26;
+pub const SEAL_BYTES: u64 = 36;
+pub const DATAGRAM_BYTES: u64 = 1_200;
 
 /// One host's part in a protocol. Hosts are numbers, and all know each other at the start.
 pub(super) trait Protocol {
