@@ -1,4 +1,4 @@
-//! The executable: the exit code of [`peermon::cmd::main`].
+//! The executable: the exit code of [`peermon::commands::main`].
 
 use std::process::ExitCode;
 

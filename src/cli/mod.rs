@@ -1,16 +1,18 @@
 //! Code that all commands share: common options, settings, output and exit codes.
+//!
+//! [`render`] formats output without I/O, and `console` prints it.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_macros,
     reason = "I/O layer: uses clocks, threads and the environment"
 )]
 
-pub mod args;
-pub mod console;
+pub(crate) mod args;
+pub(crate) mod console;
 pub(crate) mod criteria;
 pub(crate) mod demo;
 pub(crate) mod down_hosts;
-pub mod exit;
+pub(crate) mod exit;
 pub(crate) mod host_query;
 pub(crate) mod reminder;
 pub mod render;

@@ -1,4 +1,4 @@
 //! Live views of the cluster: [`tui`] in a terminal and [`web`] in a browser.
 
-pub mod tui;
-pub mod web;
+pub(crate) mod tui;
+pub(crate) mod web;

@@ -1,16 +1,17 @@
-//! The interface to the kernel: /proc, clocks, entropy, privileges, addresses and sockets.
+//! The interface to the operating system: [`fs`] for files, [`net`] for addresses and sockets, and [`process`] for
+//! processes. The other modules cover clocks, entropy, polling, the shell and system services.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: clocks, entropy and system calls")]
 
 pub mod clock;
-pub mod entropy;
+pub(crate) mod entropy;
 pub mod fs;
-pub mod journal;
-pub mod logind;
+pub(crate) mod journal;
+pub(crate) mod logind;
 pub mod net;
-pub mod poller;
+pub(crate) mod poller;
 pub mod process;
-pub mod services;
-pub mod shell;
+pub(crate) mod services;
+pub(crate) mod shell;
 
 use std::io;
 

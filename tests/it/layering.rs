@@ -1,104 +1,208 @@
-//! The arrows between modules: who may import whom. docs/internals/architecture.md gives an overview.
-//!
-//! The sources are read as tokens (comments and literals are dropped), `use` trees are expanded and `super` is followed, so
-//! that a path counts however it is spelled. A new module of the library must be entered here before anybody can import it.
+//! Checks which modules may import which. docs/internals/architecture.md gives an overview.
+
+mod imports;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-/// Each module and what it may name of ours, as `module` or `module::part`.
-const ARROWS: &[(&str, Kind, &[&str])] = &[
+use imports::SourceFile;
+
+/// A module, its kind, and the modules that it may import.
+type Layer = (&'static str, Kind, &'static [&'static str]);
+
+/// The layers, lowest first. Each may import only earlier ones, and every top-level module must be listed.
+///
+/// A file or path belongs to the longest name that matches it, so permission to import `launch` does not cover
+/// `launch::job`.
+const LAYERS: &[Layer] = &[
     ("model", Kind::Pure, &[]),
-    ("parse", Kind::Pure, &[]),
-    ("authentic", Kind::Pure, &["model"]),
-    ("gossip", Kind::Pure, &["model", "authentic"]),
-    ("codec", Kind::Pure, &["model"]),
-    ("facts", Kind::Pure, &["model", "parse", "codec"]),
-    ("reservation", Kind::Pure, &["model"]),
-    ("wire", Kind::Pure, &["model", "codec", "facts", "reservation"]),
-    ("session", Kind::Pure, &["model", "authentic", "wire"]),
-    ("member", Kind::Pure, &["model", "authentic", "gossip", "facts", "reservation", "session"]),
-    ("placement", Kind::Pure, &["model", "parse", "facts"]),
-    ("history", Kind::Pure, &["model", "codec", "facts"]),
-    ("sim", Kind::Pure, &["model", "authentic", "gossip", "facts", "session", "member"]),
-    ("render", Kind::Pure, &["model", "parse", "facts", "placement"]),
-    ("os", Kind::Shell, &["model", "parse"]),
-    ("sense", Kind::Shell, &["model", "parse", "facts", "os"]),
-    ("config", Kind::Shell, &["model", "parse", "facts", "session", "placement", "os"]),
-    ("client", Kind::Shell, &["model", "reservation", "wire", "os", "config"]),
-    ("dns", Kind::Shell, &["model"]),
+    ("model::parse", Kind::Pure, &[]),
+    ("model::cbor", Kind::Pure, &["model"]),
+    ("model::reservation", Kind::Pure, &["model"]),
+    ("facts", Kind::Pure, &["model", "model::parse", "model::cbor"]),
+    ("wire", Kind::Pure, &["model", "model::cbor", "model::reservation", "facts"]),
+    ("scheduler", Kind::Pure, &[]),
+    ("scheduler::placement", Kind::Pure, &["model", "model::parse", "facts"]),
+    ("scheduler::reservation", Kind::Pure, &["model", "model::reservation"]),
+    ("os", Kind::Io, &["model", "model::parse"]),
+    ("sensors", Kind::Io, &["model", "model::parse", "facts", "os"]),
+    ("dns", Kind::Io, &["model", "os"]),
+    ("cluster", Kind::Pure, &[]),
+    ("cluster::rate_limit", Kind::Pure, &["model"]),
+    ("cluster::auth", Kind::Pure, &["model"]),
+    ("cluster::gossip", Kind::Pure, &["model", "cluster::rate_limit", "cluster::auth"]),
+    ("cluster::session", Kind::Pure, &["model", "wire", "cluster::rate_limit", "cluster::auth"]),
     (
-        "daemon",
-        Kind::Shell,
+        "cluster::membership",
+        Kind::Pure,
         &[
             "model",
-            "authentic",
-            "gossip",
+            "model::reservation",
             "facts",
-            "reservation",
-            "wire",
-            "session",
-            "member",
-            "placement::pending",
-            "history",
-            "os",
-            "sense",
-            "config",
-            "dns",
+            "scheduler::reservation",
+            "cluster::auth",
+            "cluster::gossip",
+            "cluster::session",
         ],
     ),
-    ("cli", Kind::Shell, &["model", "parse", "facts", "reservation", "placement", "render", "os", "config", "client"]),
+    ("cluster::history", Kind::Pure, &["model", "model::cbor", "facts"]),
     (
-        "ssh",
-        Kind::Shell,
-        &["model", "parse", "facts", "reservation", "placement", "render", "os", "config", "client", "cli"],
+        "cluster::sim",
+        Kind::Pure,
+        &["model", "facts", "cluster::auth", "cluster::gossip", "cluster::session", "cluster::membership"],
     ),
+    ("config", Kind::Io, &["model", "model::parse", "facts", "scheduler::placement", "os", "cluster::session"]),
+    ("client", Kind::Io, &["model", "model::reservation", "wire", "os", "config"]),
     (
-        "job",
-        Kind::Shell,
-        &["model", "facts", "reservation", "placement", "os", "sense", "config", "client", "cli", "ssh"],
-    ),
-    ("deploy", Kind::Shell, &["model", "session", "render", "os", "config", "client", "cli"]),
-    (
-        "doctor",
-        Kind::Shell,
-        &["model", "gossip", "facts", "session", "render", "os", "sense", "config", "client", "daemon", "ssh"],
-    ),
-    ("web", Kind::Shell, &["model", "parse", "facts", "placement", "render", "os", "client", "cli"]),
-    ("tui", Kind::Shell, &["model", "parse", "facts", "placement", "render", "os", "client", "cli"]),
-    (
-        "cmd",
-        Kind::Shell,
+        "daemon",
+        Kind::Io,
         &[
             "model",
-            "parse",
-            "gossip",
+            "model::reservation",
             "facts",
-            "session",
-            "placement",
-            "sim",
-            "render",
+            "wire",
+            "scheduler::placement::pending",
+            "scheduler::reservation",
             "os",
-            "sense",
+            "sensors",
+            "dns",
+            "cluster::auth",
+            "cluster::gossip",
+            "cluster::session",
+            "cluster::membership",
+            "cluster::history",
+            "config",
+        ],
+    ),
+    ("cli::render", Kind::Pure, &["model", "model::parse", "facts", "scheduler::placement"]),
+    (
+        "cli",
+        Kind::Io,
+        &["model", "model::parse", "facts", "scheduler::placement", "os", "config", "client", "cli::render"],
+    ),
+    (
+        "launch",
+        Kind::Io,
+        &[
+            "model",
+            "model::parse",
+            "model::reservation",
+            "facts",
+            "scheduler::placement",
+            "scheduler::reservation",
+            "os",
             "config",
             "client",
-            "dns",
-            "daemon",
+            "cli::render",
             "cli",
-            "ssh",
-            "job",
-            "deploy",
-            "doctor",
-            "web",
-            "tui",
+        ],
+    ),
+    (
+        "launch::job",
+        Kind::Io,
+        &[
+            "model",
+            "model::reservation",
+            "facts",
+            "scheduler::placement",
+            "scheduler::reservation",
+            "os",
+            "sensors",
+            "config",
+            "client",
+            "cli",
+            "launch",
+        ],
+    ),
+    ("dashboard", Kind::Pure, &[]),
+    (
+        "dashboard::tui",
+        Kind::Io,
+        &["model", "model::parse", "facts", "scheduler::placement", "os", "client", "cli::render", "cli"],
+    ),
+    (
+        "dashboard::web",
+        Kind::Io,
+        &["model", "model::parse", "facts", "scheduler::placement", "os", "client", "cli::render", "cli"],
+    ),
+    ("admin", Kind::Pure, &[]),
+    (
+        "admin::deploy",
+        Kind::Io,
+        &["model", "os", "cluster::session", "config", "client", "cli::render", "cli", "launch"],
+    ),
+    (
+        "admin::doctor",
+        Kind::Io,
+        &[
+            "model",
+            "facts",
+            "os",
+            "sensors",
+            "cluster::gossip",
+            "cluster::session",
+            "config",
+            "client",
+            "daemon",
+            "cli::render",
+            "launch",
+        ],
+    ),
+    (
+        "commands",
+        Kind::Io,
+        &[
+            "model",
+            "model::parse",
+            "facts",
+            "scheduler::placement",
+            "os",
+            "sensors",
+            "dns",
+            "cluster::gossip",
+            "cluster::session",
+            "cluster::sim",
+            "config",
+            "client",
+            "daemon",
+            "cli::render",
+            "cli",
+            "launch",
+            "launch::job",
+            "dashboard::tui",
+            "dashboard::web",
+            "admin::deploy",
+            "admin::doctor",
         ],
     ),
 ];
 
-/// What a pure module never names: the ways to the world outside. Clippy's lists (clippy.toml) catch calls, this catches
-/// the import.
-const OUTSIDE: &[&str] = &[
+/// The two sides of a job run on different hosts, and neither may import the other.
+const JOB_SIDES: [&str; 2] = ["launch::job::caller", "launch::job::target"];
+
+/// The parts of `cluster::gossip`, lowest first. Each may import only earlier ones, which rules out cycles.
+const GOSSIP_LAYERS: &[&str] = &[
+    "settings",
+    "interface",
+    "test_records",
+    "state",
+    "context",
+    "contacts",
+    "diagnostics",
+    "failure",
+    "broadcast",
+    "validate",
+    "repair",
+    "join",
+    "local",
+    "node",
+];
+
+/// Sources of I/O and nondeterminism, which a pure module must not name. The lists in clippy.toml catch calls; this one
+/// catches imports.
+const IMPURE_PATHS: &[&str] = &[
     "dirs",
     "nix",
     "procfs",
@@ -128,463 +232,295 @@ const OUTSIDE: &[&str] = &[
     "tracing_subscriber",
 ];
 
-/// Whether a module decides or does.
+/// The prefix of the lints that enforce clippy.toml.
+const PURITY_LINTS: &str = "clippy::disallowed_";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// Values in, values out.
+    /// Computes values from values.
     Pure,
-    /// Reads the world and carries out what the pure modules answer.
-    Shell,
+    /// May use files, sockets, clocks and threads.
+    Io,
+}
+
+static SOURCES: LazyLock<Vec<SourceFile>> = LazyLock::new(|| {
+    let root = source_dir();
+    let parse =
+        |path: PathBuf| SourceFile::parse(path.strip_prefix(&root).unwrap(), &fs::read_to_string(&path).unwrap());
+    let pattern = format!("{}/**/*.rs", glob::Pattern::escape(root.to_str().unwrap()));
+    glob::glob(&pattern).unwrap().map(Result::unwrap).map(parse).collect()
+});
+
+#[test]
+fn modules_import_only_allowed_layers() {
+    let describe = |file: &SourceFile| {
+        violations(file).iter().map(|violation| format!("{}: {violation}", file.path.display())).collect::<Vec<_>>()
+    };
+    let found: Vec<String> = SOURCES.iter().flat_map(describe).collect();
+    assert!(found.is_empty(), "forbidden imports:\n{}", found.join("\n"));
 }
 
 #[test]
-fn modules_import_only_along_the_arrows() {
-    let violations = violations(&sources());
-    assert!(violations.is_empty(), "forbidden imports:\n{}", violations.join("\n"));
+fn layers_depend_only_on_earlier_layers() {
+    assert_eq!(upward_dependencies(LAYERS), [""; 0]);
+    assert_eq!(
+        upward_dependencies(&[("model", Kind::Pure, &["os::clock"]), ("os", Kind::Io, &[])]),
+        ["model -> os::clock"]
+    );
+    let mut top_level: Vec<&str> = LAYERS.iter().map(|(name, ..)| name.split("::").next().unwrap()).collect();
+    top_level.dedup();
+    assert_eq!(top_level.len(), BTreeSet::from_iter(&top_level).len(), "a module is split: {top_level:?}");
 }
 
 #[test]
-fn an_arrow_that_is_added_is_found() {
-    check_planted("gossip/mod.rs", "use crate::wire::datagram;", "gossip -> wire");
-    check_planted("gossip/mod.rs", "use crate::{model::NodeId as _, os};", "gossip -> os");
-    check_planted("gossip/context.rs", "fn now() -> u64 { crate::os::clock::now() }", "gossip -> os");
-    check_planted("gossip/context.rs", "use super::super::daemon;", "gossip -> daemon");
-    check_planted("model/node.rs", "mod inner { use super::super::super::gossip::Node; }", "model -> gossip");
-    check_planted("daemon/mod.rs", "use crate::placement::rank;", "daemon -> placement::rank");
-    check_planted("os/mod.rs", "use crate as everything;", "os -> everything at once");
-    check_planted("os/mod.rs", "use crate::*;", "os -> everything at once");
-    check_planted("main.rs", "use peermon::daemon;", "main -> daemon");
-    check_planted("lib.rs", "pub mod util;", "util: a module that the table does not know");
-}
-
-#[test]
-fn every_arrow_is_used() {
-    assert_eq!(idle(ARROWS), Vec::<String>::new(), "take them out of the table");
-    assert_eq!(idle(&[("model", Kind::Pure, &["os"]), ("gossip", Kind::Pure, &["model"])]), ["model -> os"]);
-}
-
-#[test]
-fn a_way_to_the_world_outside_in_a_pure_module_is_found() {
-    check_planted("gossip/mod.rs", "use std::{fmt, time::{Duration, Instant}};", "gossip names std::time::Instant");
-    check_planted("wire/mod.rs", "fn f() { std::thread::yield_now() }", "wire names std::thread::yield_now");
-    check_planted("placement/mod.rs", "use std::collections::HashMap;", "placement names std::collections::HashMap");
-    check_planted("session/mod.rs", "use tracing::info;", "session names tracing::info");
-    check_planted(
-        "sim/mod.rs",
-        "#![allow(clippy::disallowed_methods)]",
-        "sim lifts clippy's list: only a shell module may",
+fn every_allowed_dependency_is_used() {
+    assert_eq!(unused_dependencies(LAYERS), [""; 0], "remove them from LAYERS");
+    assert_eq!(
+        unused_dependencies(&[("model", Kind::Pure, &["os"]), ("facts", Kind::Pure, &["model"])]),
+        ["model -> os"]
     );
 }
 
 #[test]
-fn comments_and_strings_are_no_imports() {
-    let planted = "// use crate::os::clock;\n/* crate::daemon /* nested */ crate::os */\n\
-                   /// [`crate::cmd`]\nconst A: &str = \"crate::os \\\" crate::os\"; const B: &str = r#\"crate::os\"#; const C: char = '\"';\n\
-                   pub(crate) fn life<'a>(a: &'a str) -> &'a str { a }";
-    let sources = planted_copy("gossip/mod.rs", planted);
-    assert_eq!(violations(sources.path()), Vec::<String>::new());
+fn forbidden_import_is_detected() {
+    let gossip = "cluster/gossip/context.rs";
+    check_planted(gossip, "use crate::wire::datagram;", "cluster::gossip -> wire::datagram");
+    check_planted(gossip, "use crate::facts::Load;", "cluster::gossip -> facts::Load");
+    check_planted(gossip, "use crate::{model::NodeId as _, os};", "cluster::gossip -> os");
+    check_planted(gossip, "fn now() -> u64 { crate::os::clock::now() }", "cluster::gossip -> os::clock::now");
+    check_planted(gossip, "use super::super::session;", "cluster::gossip -> cluster::session");
+    check_planted(gossip, "use crate::cluster::*;", "cluster::gossip -> cluster::*");
+    check_planted("model/node.rs", "mod inner { use super::super::super::wire; }", "model -> wire");
+    check_planted("daemon/mod.rs", "use crate::scheduler::placement::rank;", "daemon -> scheduler::placement::rank");
+    check_planted("cli/render/mod.rs", "use super::console;", "cli::render -> cli::console");
+    check_planted("admin/doctor/mod.rs", "use crate::launch::job;", "admin::doctor -> launch::job");
+    check_planted("os/mod.rs", "use crate as everything;", "os -> *");
+    check_planted("os/mod.rs", "use crate::*;", "os -> *");
+    check_planted("main.rs", "use peermon::daemon;", "main -> peermon::daemon");
+    check_planted("lib.rs", "pub mod util;", "add util to LAYERS");
 }
 
-/// A new fact about hosts must not touch the gossip: it hands on what they say and names none of it, tests included.
 #[test]
-fn the_gossip_never_looks_inside_what_hosts_say() {
-    let facts = facts();
-    assert!(["load1_hundredths", "cores", "memory_total_mib", "labels"].iter().all(|fact| facts.contains(*fact)));
-    let named = |file: &PathBuf| {
-        let text = fs::read_to_string(file).expect("a source file");
-        let named: Vec<String> = tokens(&text).into_iter().filter(|token| facts.contains(token)).collect();
-        (!named.is_empty()).then(|| format!("{} names {}", file.display(), named.join(", ")))
-    };
-    let found: Vec<String> = rust_files(&sources().join("gossip")).iter().filter_map(named).collect();
-    assert!(found.is_empty(), "{}", found.join("\n"));
-}
-
-/// The members of all that carries what hosts measure and say of themselves.
-fn facts() -> BTreeSet<String> {
-    let text = fs::read_to_string(sources().join("facts/body.rs")).expect("a source file");
-    let mut facts = BTreeSet::new();
-    for name in ["Load", "HostFacts"] {
-        let (_, body) = text.split_once(&format!("pub struct {name} {{\n")).expect("such a struct");
-        let (body, _) = body.split_once("\n}").expect("its end");
-        let members = body.lines().filter_map(|line| line.trim().strip_prefix("pub ")?.split_once(':'));
-        facts.extend(members.map(|(member, _)| member.to_owned()));
+fn paths_in_macros_and_attributes_are_detected() {
+    for code in [
+        "fn f() { assert!(matches!(1, [crate::os::X])); }",
+        "fn f() { vec![super::os::X::<u8>(); 2]; }",
+        "macro_rules! m { () => { $crate::os::X }; }",
+        "proptest! { use crate::{model::NodeId, os::X}; }",
+        "fn f() { crate::os::X!(); }",
+        "#[command(after_help = crate::os::X)] struct S;",
+        "#[serde(with = \"crate::os::X\")] struct S;",
+    ] {
+        check_planted("wire/mod.rs", code, "wire -> os::X");
     }
-    // The head of a report has it.
-    facts.remove("not_offered");
-    facts
 }
 
-/// The parts of `gossip`, lowest first. Each may import only earlier ones, which rules out cycles.
-const GOSSIP_LAYERS: &[&str] = &[
-    "settings",
-    "interface",
-    "rate_limit",
-    "test_records",
-    "state",
-    "context",
-    "contacts",
-    "diagnostics",
-    "failure",
-    "broadcast",
-    "validate",
-    "repair",
-    "join",
-    "local",
-    "node",
-];
+#[test]
+fn import_between_job_sides_is_detected() {
+    check_planted(
+        "launch/job/caller/remote.rs",
+        "use crate::launch::job::target::holder;",
+        "launch::job::caller -> launch::job::target::holder",
+    );
+    check_planted("launch/job/target/mod.rs", "use super::caller;", "launch::job::target -> launch::job::caller");
+}
+
+#[test]
+fn io_in_pure_module_is_detected() {
+    for (file, code, expected) in [
+        (
+            "cluster/gossip/mod.rs",
+            "use std::{fmt, time::{Duration, Instant}};",
+            "cluster::gossip uses std::time::Instant",
+        ),
+        ("wire/mod.rs", "fn f() { std::thread::yield_now() }", "wire uses std::thread::yield_now"),
+        (
+            "scheduler/placement/mod.rs",
+            "use std::collections::HashMap;",
+            "scheduler::placement uses std::collections::HashMap",
+        ),
+        ("cluster/session/mod.rs", "use tracing::info;", "cluster::session uses tracing::info"),
+        ("cli/render/csv.rs", "use std::fs;", "cli::render uses std::fs"),
+        ("model/parse/mod.rs", "use std::env;", "model::parse uses std::env"),
+        (
+            "cluster/sim/mod.rs",
+            "#![allow(clippy::disallowed_methods)]",
+            "cluster::sim allows clippy::disallowed_methods",
+        ),
+    ] {
+        check_planted(file, code, expected);
+    }
+}
+
+/// A module inherits its parent's `allow`, so a pure module inside an I/O module must deny those lints again.
+#[test]
+fn pure_modules_inherit_no_lint_exemptions() {
+    for (name, ..) in LAYERS.iter().filter(|(_, kind, _)| *kind == Kind::Pure) {
+        let file = SOURCES.iter().find(|file| file.module == *name).unwrap();
+        for parent in SOURCES.iter().filter(|parent| parent.module.is_empty() || is_within(name, &parent.module)) {
+            for lint in parent.allowed_lints.iter().filter(|lint| lint.starts_with(PURITY_LINTS)) {
+                assert!(
+                    file.denied_lints.contains(lint),
+                    "{name} inherits allow({lint}) from {}",
+                    parent.path.display()
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn comments_and_strings_are_not_imports() {
+    let code = r##"
+        // use crate::os::clock;
+        /* crate::daemon /* nested */ crate::os */
+        /// [`crate::commands`]
+        const A: &str = "crate::os \" crate::os";
+        const B: &str = concat!(r#"crate::os"#, '"');
+        pub(in crate::cluster) fn same<'a>(a: &'a str) -> &'a str { a }
+    "##;
+    assert_eq!(violations(&SourceFile::parse(Path::new("cluster/gossip/mod.rs"), code)), [""; 0]);
+}
+
+/// Gossip relays facts as opaque bytes, so adding a fact must not change it or its tests.
+#[test]
+fn gossip_names_no_fact() {
+    let facts = fact_field_names();
+    assert!(["load1_hundredths", "cores", "memory_total_mib", "labels"].iter().all(|fact| facts.contains(*fact)));
+    for file in gossip_files() {
+        let named: Vec<&String> = file.identifiers.intersection(&facts).collect();
+        assert!(named.is_empty(), "{} names {named:?}", file.path.display());
+    }
+}
 
 #[test]
 fn gossip_has_no_import_cycles() {
-    let root = sources();
-    for file in rust_files(&root.join("gossip")) {
-        let found = gossip_violations(file.strip_prefix(&root).unwrap(), &fs::read_to_string(&file).unwrap());
-        assert!(found.is_empty(), "{} must not use {found:?}", file.display());
+    for file in gossip_files() {
+        assert_eq!(gossip_violations(file), [""; 0], "{} uses a higher layer", file.path.display());
     }
 }
 
 #[test]
 fn gossip_cycle_is_detected() {
-    for (line, expected) in [
-        ("use crate::gossip::{state::groups, join::seeds};", "join"),
+    for (code, expected) in [
+        ("use crate::cluster::gossip::{state::groups, join::seeds};", "join"),
         ("use super::super::context::Context;", "context"),
-        ("use crate::gossip::Node;", "Node"),
+        ("use crate::cluster::gossip::Node;", "Node"),
         ("impl Node {}", "Node"),
     ] {
-        assert_eq!(gossip_violations(Path::new("gossip/state/roster.rs"), line), [expected]);
+        let file = SourceFile::parse(Path::new("cluster/gossip/state/roster.rs"), code);
+        assert_eq!(gossip_violations(&file), [expected]);
     }
 }
 
-/// The higher gossip layers that a file imports, and any use of `Node` outside `gossip/node`.
-fn gossip_violations(place: &Path, text: &str) -> Vec<String> {
-    let (home, tokens) = (module_path(place), tokens(text));
-    let Some(part) = home.get(1) else { return Vec::new() };
-    let rank = |name: &str| GOSSIP_LAYERS.iter().position(|layer| *layer == name);
-    assert!(rank(part).is_some(), "add {part} to GOSSIP_LAYERS");
-    let imports = paths(&tokens, &home).into_iter().filter(|path| starts_with(path, "crate::gossip"));
-    let higher = imports.filter_map(|path| path.get(2).cloned()).filter(|target| rank(target) > rank(part));
-    higher.chain(tokens.into_iter().find(|token| token == "Node" && part != "node")).collect()
-}
-
-fn sources() -> PathBuf {
+fn source_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
-/// Copies the sources, adds `line` to `file`, and expects exactly this one violation.
-fn check_planted(file: &str, line: &str, expected: &str) {
-    let sources = planted_copy(file, line);
-    let found = violations(sources.path());
-    assert!(
-        found.len() == 1 && found[0].contains(expected) && found[0].contains(file),
-        "`{line}` in {file}: expected `{expected}`, found {found:?}"
-    );
+/// Expects exactly one violation if `file` contains `code`.
+#[track_caller]
+fn check_planted(file: &str, code: &str, expected: &str) {
+    assert_eq!(violations(&SourceFile::parse(Path::new(file), code)), [expected], "`{code}` in {file}");
 }
 
-fn planted_copy(file: &str, line: &str) -> tempfile::TempDir {
-    let copy = tempfile::tempdir().expect("a temporary folder");
-    for source in rust_files(&sources()) {
-        let target = copy.path().join(source.strip_prefix(sources()).expect("below src"));
-        fs::create_dir_all(target.parent().expect("has a folder")).expect("a folder of the copy");
-        fs::copy(&source, &target).expect("a copy");
+/// Whether `path` is `module` or something in it.
+fn is_within(path: &str, module: &str) -> bool {
+    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+fn layer_of(path: &str) -> Option<&'static Layer> {
+    LAYERS.iter().filter(|(name, ..)| is_within(path, name)).max_by_key(|(name, ..)| name.len())
+}
+
+/// Whether permission to import `dependency` covers `path`.
+fn covers(dependency: &str, path: &str) -> bool {
+    is_within(path, dependency) && layer_of(path) == layer_of(dependency)
+}
+
+fn violations(file: &SourceFile) -> Vec<String> {
+    if file.module.is_empty() {
+        return root_violations(file);
     }
-    let target = copy.path().join(file);
-    let text = fs::read_to_string(&target).unwrap_or_else(|error| panic!("{file}: {error}"));
-    fs::write(&target, format!("{text}\n{line}\n")).expect("a planted line");
-    copy
-}
-
-/// Every forbidden import below `sources`, one line each.
-fn violations(sources: &Path) -> Vec<String> {
+    let Some((name, kind, dependencies)) = layer_of(&file.module) else {
+        return vec![format!("add {} to LAYERS", file.module)];
+    };
+    let side_of = |path: &str| JOB_SIDES.into_iter().find(|side| is_within(path, side));
     let mut found = Vec::new();
-    for file in rust_files(sources) {
-        let text = fs::read_to_string(&file).expect("a source file");
-        let place = file.strip_prefix(sources).expect("below the sources").to_path_buf();
-        for complaint in check_file(&place, &text) {
-            found.push(format!("{}: {complaint}", place.display()));
+    for path in file.crate_paths() {
+        if !covers(name, path) && !dependencies.iter().any(|dependency| covers(dependency, path)) {
+            found.push(format!("{name} -> {path}"));
+        } else if let (Some(from), Some(to)) = (side_of(&file.module), side_of(path))
+            && from != to
+        {
+            found.push(format!("{from} -> {path}"));
         }
+    }
+    if *kind == Kind::Pure {
+        let impure = file.paths.iter().filter(|path| IMPURE_PATHS.iter().any(|impure| is_within(path, impure)));
+        found.extend(impure.map(|path| format!("{name} uses {path}")));
+        let exemptions = file.allowed_lints.iter().filter(|lint| lint.starts_with(PURITY_LINTS));
+        found.extend(exemptions.map(|lint| format!("{name} allows {lint}")));
     }
     found
 }
 
-/// Those of `arrows` along which nothing is imported.
-fn idle(arrows: &[(&str, Kind, &[&str])]) -> Vec<String> {
-    let mut named: Vec<(String, Vec<String>)> = Vec::new();
-    for file in rust_files(&sources()) {
-        let home = module_path(file.strip_prefix(sources()).expect("below the sources"));
-        let text = fs::read_to_string(&file).expect("a source file");
-        let Some(module) = home.first() else { continue };
-        let ours = paths(&tokens(&text), &home).into_iter().filter(|path| path[0] == "crate");
-        named.extend(ours.map(|path| (module.clone(), path[1..].to_vec())));
-    }
-    let is_used =
-        |module: &str, arrow: &str| named.iter().any(|(from, path)| from == module && starts_with(path, arrow));
-    let all = arrows.iter().flat_map(|(module, _, targets)| targets.iter().map(move |target| (*module, *target)));
-    all.filter(|(module, target)| !is_used(module, target)).map(|(from, to)| format!("{from} -> {to}")).collect()
+/// main.rs may use only `commands`, and lib.rs may declare only known layers.
+fn root_violations(file: &SourceFile) -> Vec<String> {
+    let imports = file.paths.iter().filter(|path| is_within(path, "peermon") && !is_within(path, "peermon::commands"));
+    let unknown = file.submodules.iter().filter(|module| layer_of(module).is_none());
+    imports
+        .map(|path| format!("main -> {path}"))
+        .chain(unknown.map(|module| format!("add {module} to LAYERS")))
+        .collect()
 }
 
-fn check_file(place: &Path, text: &str) -> Vec<String> {
-    let home = module_path(place);
-    let tokens = tokens(text);
-    let paths = paths(&tokens, &home);
-    let Some(module) = home.first() else {
-        return check_root(place, &tokens, &paths);
-    };
-    let Some((_, kind, allowed)) = ARROWS.iter().find(|(name, ..)| name == module) else {
-        return vec![format!("{module}: a module that the table does not know")];
-    };
-    let mut complaints = Vec::new();
-    for path in &paths {
-        if path[0] == "crate" {
-            let target = path.get(1).map_or("*", String::as_str);
-            if target == "*" {
-                complaints.push(format!("{module} -> everything at once"));
-            } else if target != module && !may_name(allowed, &path[1..]) {
-                complaints.push(format!("{module} -> {}", path[1..].join("::")));
-            }
-        } else if *kind == Kind::Pure && OUTSIDE.iter().any(|banned| starts_with(path, banned)) {
-            complaints.push(format!("{module} names {}", path.join("::")));
-        } else if *kind == Kind::Pure && path.join("::").starts_with("clippy::disallowed_") {
-            complaints.push(format!("{module} lifts clippy's list: only a shell module may"));
-        }
-    }
-    complaints
+/// The dependencies in `layers` for which `select(layer name, dependency)` is true.
+fn select_dependencies(layers: &[Layer], select: impl Fn(&str, &str) -> bool) -> Vec<String> {
+    let all = layers.iter().flat_map(|(name, _, dependencies)| dependencies.iter().map(move |to| (*name, *to)));
+    all.filter(|(from, to)| select(from, to)).map(|(from, to)| format!("{from} -> {to}")).collect()
 }
 
-/// lib.rs lists the modules and does nothing else; main.rs knows only `cmd`.
-fn check_root(place: &Path, tokens: &[String], paths: &[Vec<String>]) -> Vec<String> {
-    let mut complaints = Vec::new();
-    if place == Path::new("main.rs") {
-        for path in paths.iter().filter(|path| path[0] == "peermon" && path[1] != "cmd") {
-            complaints.push(format!("main -> {}", path[1..].join("::")));
-        }
-        return complaints;
-    }
-    for declaration in tokens.windows(2).filter(|pair| pair[0] == "mod") {
-        if !ARROWS.iter().any(|(name, ..)| *name == declaration[1]) {
-            complaints.push(format!("{}: a module that the table does not know", declaration[1]));
-        }
-    }
-    complaints
+fn upward_dependencies(layers: &[Layer]) -> Vec<String> {
+    let rank = |path: &str| layers.iter().position(|(name, ..)| covers(name, path)).unwrap();
+    select_dependencies(layers, |from, to| rank(to) >= rank(from))
 }
 
-fn may_name(allowed: &[&str], path: &[String]) -> bool {
-    allowed.iter().any(|arrow| starts_with(path, arrow))
+fn unused_dependencies(layers: &[Layer]) -> Vec<String> {
+    select_dependencies(layers, |from, to| {
+        let files = SOURCES.iter().filter(|file| covers(from, &file.module));
+        !files.flat_map(SourceFile::crate_paths).any(|path| covers(to, path))
+    })
 }
 
-fn starts_with(path: &[String], prefix: &str) -> bool {
-    let mut segments = path.iter();
-    prefix.split("::").all(|wanted| segments.next().is_some_and(|segment| segment == wanted))
-}
-
-/// `gossip/node.rs` is `["gossip", "node"]`, `gossip/mod.rs` is `["gossip"]`, `lib.rs` and `main.rs` are `[]`.
-fn module_path(place: &Path) -> Vec<String> {
-    let mut path: Vec<String> =
-        place.with_extension("").iter().map(|part| part.to_str().expect("UTF-8 file names").to_owned()).collect();
-    if path.last().is_some_and(|last| last == "mod")
-        || matches!(path.as_slice(), [root] if root == "lib" || root == "main")
-    {
-        path.pop();
-    }
-    path
-}
-
-fn rust_files(folder: &Path) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    let mut folders = vec![folder.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for item in fs::read_dir(&folder).expect("a readable source folder") {
-            let path = item.expect("a readable source folder").path();
-            if path.is_dir() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                files.push(path);
-            }
-        }
-    }
-    files.sort();
+fn gossip_files() -> Vec<&'static SourceFile> {
+    let files: Vec<_> = SOURCES.iter().filter(|file| is_within(&file.module, "cluster::gossip")).collect();
+    assert!(!files.is_empty());
     files
 }
 
-/// Identifiers, `::` and single characters; comments, strings, characters and lifetimes are gone.
-fn tokens(text: &str) -> Vec<String> {
-    let text: Vec<char> = text.chars().collect();
-    let at = |index: usize| text.get(index).copied().unwrap_or('\0');
-    let mut tokens = Vec::new();
-    let mut here = 0;
-    while here < text.len() {
-        let char = text[here];
-        if char.is_whitespace() {
-            here += 1;
-        } else if char == '/' && at(here + 1) == '/' {
-            while here < text.len() && text[here] != '\n' {
-                here += 1;
-            }
-        } else if char == '/' && at(here + 1) == '*' {
-            let mut depth = 0;
-            loop {
-                match (at(here), at(here + 1)) {
-                    ('/', '*') => (depth, here) = (depth + 1, here + 2),
-                    ('*', '/') => (depth, here) = (depth - 1, here + 2),
-                    _ => here += 1,
-                }
-                if depth == 0 || here >= text.len() {
-                    break;
-                }
-            }
-        } else if char == '"' {
-            here = after_string(&text, here + 1);
-        } else if char == '\'' {
-            // A character literal closes after one character or an escape; a lifetime does not close.
-            if at(here + 1) == '\\' {
-                here += 3;
-                while here < text.len() && text[here] != '\'' {
-                    here += 1;
-                }
-                here += 1;
-            } else if at(here + 2) == '\'' {
-                here += 3;
-            } else {
-                here += 1;
-                while at(here).is_alphanumeric() || at(here) == '_' {
-                    here += 1;
-                }
-            }
-        } else if char.is_alphabetic() || char == '_' {
-            let start = here;
-            while at(here).is_alphanumeric() || at(here) == '_' {
-                here += 1;
-            }
-            let word: String = text[start..here].iter().collect();
-            let hashes = text[here..].iter().take_while(|char| **char == '#').count();
-            if matches!(word.as_str(), "r" | "br" | "cr") && at(here + hashes) == '"' {
-                here = after_raw_string(&text, here + hashes + 1, hashes);
-            } else if !matches!(word.as_str(), "b" | "c") || at(here) != '"' {
-                tokens.push(word);
-            }
-        } else if char == ':' && at(here + 1) == ':' {
-            tokens.push("::".to_owned());
-            here += 2;
-        } else {
-            tokens.push(char.to_string());
-            here += 1;
-        }
-    }
-    tokens
+/// The part of `cluster::gossip` that contains `path`.
+fn gossip_part(path: &str) -> Option<&str> {
+    path.strip_prefix("cluster::gossip::")?.split("::").next()
 }
 
-fn after_string(text: &[char], mut here: usize) -> usize {
-    while here < text.len() && text[here] != '"' {
-        here += if text[here] == '\\' { 2 } else { 1 };
-    }
-    here + 1
+/// The higher gossip layers that a file imports, and any use of `Node` outside `gossip::node`.
+fn gossip_violations(file: &SourceFile) -> Vec<&str> {
+    let Some(part) = gossip_part(&file.module) else { return Vec::new() };
+    let rank = |name: &str| GOSSIP_LAYERS.iter().position(|layer| *layer == name);
+    assert!(rank(part).is_some(), "add {part} to GOSSIP_LAYERS");
+    let higher = file.crate_paths().filter_map(gossip_part).filter(|target| rank(target) > rank(part));
+    higher.chain((part != "node" && file.identifiers.contains("Node")).then_some("Node")).collect()
 }
 
-fn after_raw_string(text: &[char], mut here: usize, hashes: usize) -> usize {
-    while here < text.len() {
-        if text[here] == '"' && text[here + 1..].iter().take(hashes).filter(|char| **char == '#').count() == hashes {
-            return here + 1 + hashes;
-        }
-        here += 1;
-    }
-    here
-}
-
-/// All paths of two segments or more, `use` trees expanded; those of ours begin with `crate`.
-fn paths(tokens: &[String], home: &[String]) -> Vec<Vec<String>> {
-    let mut found = Vec::new();
-    let mut inline_modules: Vec<(String, usize)> = Vec::new();
-    let mut depth = 0;
-    for (here, token) in tokens.iter().enumerate() {
-        match token.as_str() {
-            "{" => {
-                depth += 1;
-                if here >= 2 && tokens[here - 2] == "mod" {
-                    inline_modules.push((tokens[here - 1].clone(), depth));
-                }
-            }
-            "}" => {
-                if inline_modules.last().is_some_and(|(_, opened_at)| *opened_at == depth) {
-                    inline_modules.pop();
-                }
-                depth -= 1;
-            }
-            "crate" if next_is(tokens, here, "as") => found.push(vec!["crate".to_owned()]),
-            word if is_identifier(word) && next_is(tokens, here, "::") && !follows_path(tokens, here) => {
-                let mut module: Vec<String> = home.to_vec();
-                module.extend(inline_modules.iter().map(|(name, _)| name.clone()));
-                for leaf in expand(tokens, here).0 {
-                    found.push(resolve(&module, leaf));
-                }
-            }
-            _ => {}
-        }
-    }
-    found
-}
-
-fn next_is(tokens: &[String], here: usize, wanted: &str) -> bool {
-    tokens.get(here + 1).is_some_and(|token| token == wanted)
-}
-
-/// `a` in `x::a`; but the first segment of `::a` and the inside of a `use` tree's braces are read with their head.
-fn follows_path(tokens: &[String], here: usize) -> bool {
-    here >= 2 && tokens[here - 1] == "::" && is_identifier(&tokens[here - 2])
-}
-
-fn is_identifier(token: &str) -> bool {
-    token.chars().next().is_some_and(|first| first.is_alphabetic() || first == '_')
-}
-
-/// The leaves of the path or `use` tree that begins at `here`, and where it ends.
-fn expand(tokens: &[String], mut here: usize) -> (Vec<Vec<String>>, usize) {
-    let mut path: Vec<String> = Vec::new();
-    while let Some(token) = tokens.get(here) {
-        match token.as_str() {
-            "::" => here += 1,
-            "{" => {
-                let mut leaves = Vec::new();
-                here += 1;
-                while tokens.get(here).is_some_and(|token| token != "}") {
-                    let (below, end) = expand(tokens, here);
-                    leaves.extend(below.into_iter().map(|leaf| [path.clone(), leaf].concat()));
-                    here = end.max(here + 1);
-                }
-                return (leaves, here + 1);
-            }
-            "*" => {
-                path.push("*".to_owned());
-                return (vec![path], here + 1);
-            }
-            word if is_identifier(word) => {
-                path.push(word.to_owned());
-                here += 1;
-                if tokens.get(here).is_none_or(|token| token != "::") {
-                    break;
-                }
-                // A path in an expression ends before a turbofish: `Vec::<u8>`.
-                if tokens.get(here + 1).is_none_or(|token| !is_identifier(token) && token != "{" && token != "*") {
-                    break;
-                }
-            }
-            _ => break,
-        }
-    }
-    if tokens.get(here).is_some_and(|token| token == "as") {
-        here += 2;
-    }
-    (if path.is_empty() { Vec::new() } else { vec![path] }, here)
-}
-
-/// Follows `self` and `super` from `module`.
-fn resolve(module: &[String], path: Vec<String>) -> Vec<String> {
-    if !matches!(path[0].as_str(), "self" | "super") {
-        return path;
-    }
-    let mut base = module.to_vec();
-    let mut rest = path.into_iter().peekable();
-    while let Some(step) = rest.next_if(|segment| segment == "self" || segment == "super") {
-        if step == "super" {
-            base.pop();
-        }
-    }
-    ["crate".to_owned()].into_iter().chain(base).chain(rest).collect()
+/// The public fields of the structs that hold a host's facts.
+fn fact_field_names() -> BTreeSet<String> {
+    let file = syn::parse_file(&fs::read_to_string(source_dir().join("facts/body.rs")).unwrap()).unwrap();
+    let fields = file.items.into_iter().filter_map(|item| match item {
+        syn::Item::Struct(item) if item.ident == "Load" || item.ident == "HostFacts" => Some(item.fields),
+        _ => None,
+    });
+    let public = fields.flatten().filter(|field| matches!(field.vis, syn::Visibility::Public(_)));
+    // Gossip has its own fields with these names: a flag in the report's header, and the opaque bytes of the metadata.
+    let shared_names = ["not_offered", "metadata_facts"];
+    public.map(|field| field.ident.unwrap().to_string()).filter(|name| !shared_names.contains(&name.as_str())).collect()
 }

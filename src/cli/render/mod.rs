@@ -2,6 +2,7 @@
 //!
 //! Every function returns the complete text, including the final newline; the caller knows whether it goes to a
 //! terminal. Text from other hosts is either safe by its type (`HostName`, `Label`) or passes through [`escape_to_ascii`].
+#![deny(clippy::disallowed_methods, clippy::disallowed_macros, reason = "the exemption of `cli` does not apply here")]
 
 pub mod csv;
 pub mod deepspeed;
