@@ -13,7 +13,7 @@ readonly TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-linux s
     named:bind9 rndc:bind9 tsig-keygen:bind9 knotd:knot pdns_server:pdns-backend-sqlite3 dig:bind9-dnsutils nsupdate:bind9-dnsutils
     cc:gcc python3:python3 systemd-analyze:systemd systemd-nspawn:systemd-container dbus-daemon:dbus lintian:lintian rpmbuild:rpm
     haproxy:haproxy nginx:nginx-light prometheus:prometheus chromium:chromium chromedriver:chromium-driver ansible:ansible-core
-    git:git curl:curl node:nodejs npm:npm update-rc.d:init-system-helpers adduser:adduser
+    git:git curl:curl pgrep:procps node:nodejs npm:npm update-rc.d:init-system-helpers adduser:adduser
     debootstrap:debootstrap busybox:busybox-static qemu-aarch64-static:qemu-user-static"
 
 missing_packages() {
@@ -101,6 +101,7 @@ install_venv() {
 }
 
 install_dask() { install_venv dask distributed==2026.11.0 cryptography asyncssh; }
+install_jupyter() { install_venv jupyter jupyter-server; }
 install_snakemake() { install_venv snakemake snakemake==9.27.1 snakemake-executor-plugin-cluster-sync==0.1.5; }
 
 # Nothing is pinned and the environment is always rebuilt, so that it has the current Python and OpenSSL.

@@ -10,6 +10,7 @@ use super::lines::FileWarning;
 use super::paths::{self, Environment};
 use super::seeds::HostAddress;
 use super::values::{Port, ValueError};
+use crate::os::process::privileges;
 
 /// Selects the daemon that a client connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +96,24 @@ pub fn parse_variable<T: FromStr<Err = ValueError>>(
 }
 
 impl DaemonSelector {
+    /// Whether anything shows that this daemon is installed or has been running: a configuration or a socket directory.
+    pub(crate) fn has_traces(&self, environment: &Environment) -> bool {
+        let has_directory = |file: &std::path::Path| file.parent().is_some_and(std::path::Path::exists);
+        match self {
+            Self::At(DaemonLocation::Socket(path)) => path.exists(),
+            Self::At(DaemonLocation::Tcp(_)) => false,
+            Self::OfPort(port) => {
+                let endpoints = paths::candidate_endpoints(environment, privileges::current_uid(), *port);
+                let has_socket_directory =
+                    |endpoint: &_| matches!(endpoint, paths::DaemonEndpoint::Unix(path) if has_directory(path));
+                let is_configured =
+                    |scope| paths::DaemonPaths::for_scope(scope, environment).is_some_and(|paths| paths.seeds.exists());
+                endpoints.iter().any(has_socket_directory)
+                    || [paths::DaemonScope::System, paths::DaemonScope::User].into_iter().any(is_configured)
+            }
+        }
+    }
+
     /// Selects the daemon from the flags, the environment, the settings files or the default, in that order.
     pub fn resolve(flags: ClientLayer, environment: &Environment, files: &file::Client) -> Result<Self, VariableError> {
         Ok(Self::configured(flags, environment, files)?.unwrap_or_default())

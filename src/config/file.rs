@@ -9,6 +9,7 @@ use toml::de::DeTable;
 
 use super::client::DaemonLocation;
 use super::closest_match;
+use super::export::Export;
 use super::lines::{AllowedFiles, FileWarning, WARNINGS_MAX, line_number, read_text, toml_error};
 use super::name_pattern::NamePattern;
 use super::policy_name::PolicyName;
@@ -160,6 +161,9 @@ table! {
         /// Releases the GPU reservation of a login or of background processes after the GPUs have been idle this long.
         #[serde(deserialize_with = "deserialize_parsed")]
         gpu_idle_timeout: WaitTime,
+        /// How much of the caller's environment a job gets.
+        #[serde(deserialize_with = "deserialize_parsed")]
+        export: Export,
     }
 }
 
@@ -455,6 +459,7 @@ mod tests {
             names = ["node*"]
             sticky = true
             gpu_idle_timeout = "30m"
+            export = "minimal"
             [mpigen]
             format = "mpich"
             [dns]

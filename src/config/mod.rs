@@ -11,6 +11,7 @@ pub mod client;
 pub mod daemon;
 pub mod deployment;
 pub mod edit;
+pub mod export;
 pub mod file;
 mod lines;
 pub mod name_pattern;

@@ -12,6 +12,17 @@ use super::ssh::remote_shell::escape_for_printf;
 use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
 
+/// The variables that select GPUs by their number or UUID on one host.
+pub(crate) const SELECTOR_VARS: [&str; 7] = [
+    "CUDA_VISIBLE_DEVICES",
+    "NVIDIA_VISIBLE_DEVICES",
+    "ROCR_VISIBLE_DEVICES",
+    "HIP_VISIBLE_DEVICES",
+    "GPU_DEVICE_ORDINAL",
+    "ZE_AFFINITY_MASK",
+    "ONEAPI_DEVICE_SELECTOR",
+];
+
 /// Prints the UUIDs of the devices in `$keys`, and fails unless it finds `$count` of them.
 ///
 /// A key is `cN` for card N, `cNiM` for its M-th MIG instance, or a position in the list of all devices. The script is
@@ -74,7 +85,7 @@ impl Devices {
         Self::new(host, bits.take(request.count).sum(), false)
     }
 
-    fn index_list(&self) -> String {
+    pub fn index_list(&self) -> String {
         let indices: Vec<String> = self.indices.iter().map(usize::to_string).collect();
         indices.join(",")
     }
@@ -129,6 +140,31 @@ impl Devices {
             format!(r#"{env} /bin/sh -c 'exec "$SHELL" -c "$(printf %b "$0")"' '{escaped}'"#)
         }
     }
+}
+
+/// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
+pub(crate) fn hide_reserved(local_host: &HostView) -> io::Result<(Vec<(&'static str, String)>, bool)> {
+    let slots = Gpus::all_slots(local_host).map(|gpus| gpus.list).unwrap_or_default();
+    let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();
+    let mut variables = Vec::new();
+    for vendor in GpuVendor::ALL {
+        let same_vendor = || slots.iter().filter(|gpu| gpu.vendor == vendor);
+        if !same_vendor().any(|gpu| gpu.reserved) {
+            continue;
+        }
+        let visible = same_vendor().filter(|gpu| is_visible(gpu)).map(|gpu| 1 << gpu.slot).sum();
+        match (Devices::from_slots(&slots, visible, false), vendor) {
+            (Some(devices), _) => variables.extend(devices.environment()?),
+            (None, GpuVendor::Nvidia) => variables.push(("CUDA_VISIBLE_DEVICES", String::new())),
+            (None, GpuVendor::Amd) => variables.push(("ROCR_VISIBLE_DEVICES", String::new())),
+            // An empty mask would select every device, so this names one that does not exist.
+            (None, GpuVendor::Intel) => variables.push(("ZE_AFFINITY_MASK", slots.len().to_string())),
+        }
+    }
+    // That variable lists a reservation.
+    variables.retain(|(name, _)| *name != "PEERMON_GPUS");
+    let is_any_visible = variables.is_empty() || slots.iter().any(is_visible);
+    Ok((variables, is_any_visible))
 }
 
 impl fmt::Display for Devices {

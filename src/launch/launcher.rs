@@ -1,8 +1,8 @@
 //! Chooses a host, obtains its grant and prepares the ssh command that connects to it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use super::exclusions::{Exclusion, Exclusions};
 use super::reserve::{Grant, Reserver, Round};
 use super::ssh::candidates::{ProbeResults, is_probing_enabled, keep_trusted_names, report_retry, select_candidates};
 use super::ssh::command::{Login, SshCommand};
@@ -18,15 +18,11 @@ use crate::cli::host_query::{HostQuery, report_placements};
 use crate::cli::render::{self, table};
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
-use crate::model::{HostName, HostView, NodeId, Timestamp};
-use crate::os::clock;
+use crate::model::{HostName, HostView, NodeId};
 use crate::os::net::probe;
 use crate::os::process::privileges;
 use crate::scheduler::placement::Ranking;
 use crate::scheduler::reservation::waiter::QUEUES_MAX;
-
-/// While waiting for other hosts, one whose sshd did not answer is left alone for this long.
-const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How the host is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +41,8 @@ pub(crate) struct Connection {
     pub grant: Option<Grant>,
     /// The ssh command up to the destination. The remote command follows.
     pub ssh: SshCommand,
+    /// False if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
+    pub is_name_trusted: bool,
 }
 
 /// Finds hosts for one command.
@@ -58,8 +56,7 @@ pub(crate) struct Launcher<'a> {
     pub should_probe: bool,
     pub counts_as_pending: bool,
     pub verbose: bool,
-    /// Hosts that failed, with the reason and the time of the next attempt, if any.
-    excluded: BTreeMap<NodeId, (Failure, Option<Timestamp>)>,
+    exclusions: Exclusions,
     console: &'a Console,
 }
 
@@ -73,7 +70,7 @@ impl<'a> Launcher<'a> {
             max_candidates: None,
             counts_as_pending: true,
             verbose: false,
-            excluded: BTreeMap::new(),
+            exclusions: Exclusions::default(),
             console,
         }
     }
@@ -110,7 +107,9 @@ impl<'a> Launcher<'a> {
         let table = self.query.fetch_and_warn(self.console)?.table;
         let mut ranking = self.query.rank(&table);
         self.adjust_ranking(&mut ranking, true);
-        let host = self.candidates(&table, &ranking, None)?[0];
+        let (hosts, limit) = self.candidates(&table, &ranking)?;
+        self.print_candidates(&hosts[..limit.min(hosts.len())], &table);
+        let host = hosts[0];
         let route =
             if self.should_probe { Route::resolve(&self.login, host) } else { Route::unprobed(&self.login, host) };
         if self.should_probe && self.verbose {
@@ -120,17 +119,33 @@ impl<'a> Launcher<'a> {
         Ok(self.build_connection(host, route))
     }
 
-    /// Returns a grant that no job took over. If the daemon is down, the grant expires instead.
+    /// Returns the grants that no job took over, and leaves the queues. If the daemon is down, the grants expire instead.
     pub fn abandon(&self, reserver: &mut Reserver) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
             reserver.cancel(&mut client, |_| true);
         }
     }
 
+    /// Like [`Launcher::abandon`], but keeps the queue positions for another attempt.
+    pub fn return_grants(&self, reserver: &mut Reserver) {
+        if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
+            reserver.step_back(&mut client, |_| true);
+        }
+    }
+
     /// Stops choosing `host`. If no other host is eligible, [`Launcher::connect`] fails with `failure`.
     pub fn exclude(&mut self, host: NodeId, failure: Failure) {
         self.console.warn(format_args!("{}; looking for another host", failure.message));
-        self.excluded.insert(host, (failure, None));
+        self.exclusions.exclude(host, failure);
+    }
+
+    /// Returns the grants and avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect`] waits.
+    pub fn postpone(&mut self, host: NodeId, failure: Failure, reserver: &mut Reserver) {
+        if !self.exclusions.has_failed(host) {
+            self.console.warn(format_args!("{}; trying again", failure.message));
+        }
+        self.exclusions.postpone(host, failure);
+        self.return_grants(reserver);
     }
 
     /// Applies `[ssh] names` and `--sticky`.
@@ -144,49 +159,45 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Returns at least one host, best first.
+    /// Returns at least one host, best first, and how many of them to try.
     fn candidates<'t>(
         &self,
         table: &'t HostTable,
         ranking: &Ranking<'t>,
-        reserver: Option<&Reserver>,
-    ) -> Result<Vec<&'t HostView>, Failure> {
-        let (mut hosts, limit) = match &self.selection {
+    ) -> Result<(Vec<&'t HostView>, usize), Failure> {
+        Ok(match &self.selection {
             Selection::Named(name) => (vec![last_host::find_if_up(name.as_str(), "the selected host", table)?], 1),
             Selection::Last => (vec![last_host::find(&self.query.settings.environment, table)?], 1),
             Selection::Best | Selection::Sticky => {
                 (ranking.best(usize::MAX), select_candidates(&self.query, table, ranking, self.max_candidates)?.len())
             }
-        };
-        let first_failure = hosts.iter().find_map(|host| self.exclusion_reason(host));
-        hosts.retain(|host| self.exclusion_reason(host).is_none());
-        if let Some(failure) = first_failure.filter(|_| hosts.is_empty()) {
-            return Err(failure.clone());
-        }
-        match reserver.filter(|reserver| reserver.needs_grant()) {
-            Some(reserver) => {
-                hosts = reserver.order_candidates(hosts);
-                hosts.truncate(if self.max_candidates.is_some() { limit } else { limit.max(QUEUES_MAX) });
-            }
-            None => hosts.truncate(limit),
-        }
-        if self.verbose && reserver.is_none_or(Reserver::is_first_round) {
-            let fields = table::columns(&[], self.login.naming, &table.hosts);
-            self.console.print_stderr(&table::hosts(&hosts, &fields, render::Style::Plain));
-        }
-        Ok(hosts)
+        })
     }
 
-    /// Why `host` is excluded at present.
-    fn exclusion_reason(&self, host: &HostView) -> Option<&Failure> {
-        let (failure, retry_at) = self.excluded.get(&host.id)?;
-        retry_at.is_none_or(|time| clock::now() < time).then_some(failure)
+    fn print_candidates(&self, hosts: &[&HostView], table: &HostTable) {
+        if self.verbose {
+            let fields = table::columns(&[], self.login.naming, &table.hosts);
+            self.console.print_stderr(&table::hosts(hosts, &fields, render::Style::Plain));
+        }
     }
 
     fn connect_one(&mut self, reserver: &mut Reserver, round: &mut Round<'_>) -> Result<Connection, Failure> {
-        let hosts = self.candidates(round.table, &round.ranking, Some(reserver))?;
+        let (mut hosts, mut limit) = self.candidates(round.table, &round.ranking)?;
+        self.exclusions.filter(&mut hosts, |host| host.id, 1).map_err(|exclusion| fail_round(round, exclusion))?;
+        if reserver.needs_grant() {
+            hosts = reserver.order_candidates(hosts);
+            limit = if self.max_candidates.is_some() { limit } else { limit.max(QUEUES_MAX) };
+        }
+        hosts.truncate(limit);
+        if reserver.is_first_round() {
+            self.print_candidates(&hosts, round.table);
+        }
         if !reserver.needs_grant() {
-            return self.connect_first_reachable(&hosts);
+            return self.connect_first_reachable(&hosts).or_else(|failure| {
+                self.skip_unreachable(&hosts, &failure, reserver, round.client)?;
+                round.is_outage = true;
+                Err(failure)
+            });
         }
         let mut last_failure = None;
         for host in hosts {
@@ -197,10 +208,14 @@ impl<'a> Launcher<'a> {
                     reserver.cancel(round.client, |id| id != host.id);
                     return Ok(Connection { grant: Some(grant), ..connection });
                 }
-                Err(failure) => last_failure = Some(self.skip_unreachable(host.id, failure, reserver, round.client)?),
+                Err(failure) => {
+                    self.skip_unreachable(&[host], &failure, reserver, round.client)?;
+                    last_failure = Some(failure);
+                }
             }
         }
         let failure = last_failure.filter(|_| !reserver.may_be_granted_later());
+        round.is_outage = failure.is_some();
         Err(failure.unwrap_or_else(|| reserver.refusal_error(round.table)))
     }
 
@@ -214,11 +229,10 @@ impl<'a> Launcher<'a> {
         self.query.check_all_hosts(&round.ranking, round.table, count)?;
         let mut probed = BTreeMap::new();
         loop {
-            let eligible = &mut round.ranking.eligible;
-            let first_failure = eligible.iter().find_map(|ranked| self.exclusion_reason(ranked.host));
-            eligible.retain(|ranked| self.exclusion_reason(ranked.host).is_none());
-            if let Some(failure) = first_failure.filter(|_| eligible.len() < count) {
-                return Err(failure.clone());
+            let result = self.exclusions.filter(&mut round.ranking.eligible, |ranked| ranked.host.id, count);
+            if let Err(exclusion) = result {
+                reserver.step_back(round.client, |_| true);
+                return Err(fail_round(round, exclusion));
             }
             let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
             if reserver.needs_grant() {
@@ -229,7 +243,7 @@ impl<'a> Launcher<'a> {
             for host in hosts.into_iter().take(count) {
                 match probed.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
                     Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
-                    Err(failure) => drop(self.skip_unreachable(host.id, failure, reserver, round.client)?),
+                    Err(failure) => self.skip_unreachable(&[host], &failure, reserver, round.client)?,
                 }
             }
             if connections.len() == count {
@@ -239,20 +253,22 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Returns the host's grant and avoids the host for a while. Fails if no host has an sshd, as in the demo.
+    /// Returns the hosts' grants and avoids the hosts for a while. Fails if no host has an sshd, as in the demo.
     fn skip_unreachable(
         &mut self,
-        host: NodeId,
-        failure: Failure,
+        hosts: &[&HostView],
+        failure: &Failure,
         reserver: &mut Reserver,
         client: &mut Client,
-    ) -> Result<Failure, Failure> {
+    ) -> Result<(), Failure> {
         if failure.message == demo::NO_SSH_MESSAGE {
-            return Err(failure);
+            return Err(failure.clone());
         }
-        reserver.cancel(client, |id| id == host);
-        self.excluded.insert(host, (failure.clone(), Some(clock::now().after(UNREACHABLE_BACKOFF))));
-        Ok(failure)
+        for host in hosts {
+            reserver.step_back(client, |id| id == host.id);
+            self.exclusions.postpone(host.id, failure.clone());
+        }
+        Ok(())
     }
 
     /// Probes the hosts in order and hands the first successful connection to ssh.
@@ -283,6 +299,11 @@ impl<'a> Launcher<'a> {
         if is_demo && !outcome.results.contains(&probe::ProbeResult::Chosen) {
             return Err(Failure::new(results.failure().exit, demo::NO_SSH_MESSAGE, ""));
         }
+        // Each host's failure is reported once, however long the outage lasts.
+        let is_repeated = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
+        if is_repeated && !outcome.results.contains(&probe::ProbeResult::Chosen) {
+            return Err(results.failure());
+        }
         let chosen = results.chosen_index(console)?;
         let route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
@@ -297,14 +318,20 @@ impl<'a> Launcher<'a> {
 
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
     fn build_connection(&self, host: &HostView, mut route: Route) -> Connection {
-        if self.query.settings.files.ssh.names.is_none() && !route.forwardings.is_empty() {
+        let is_name_trusted = route.is_name_verified || self.query.settings.files.ssh.names.is_some();
+        if !is_name_trusted && !route.forwardings.is_empty() {
             report_disabled_forwardings(&route.forwardings, &self.login, host, self.console);
             route
                 .options
                 .extend(route.forwardings.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
         }
-        Connection { host: host.clone(), grant: None, ssh: SshCommand::for_route(&self.login, &route) }
+        Connection { host: host.clone(), grant: None, ssh: SshCommand::for_route(&self.login, &route), is_name_trusted }
     }
+}
+
+fn fail_round(round: &mut Round<'_>, exclusion: &Exclusion) -> Failure {
+    round.is_outage = exclusion.is_temporary();
+    exclusion.failure.clone()
 }
 
 /// Adds a hint for users who took `-p` for ssh's port option.

@@ -2,6 +2,7 @@
 //!
 //! [`reserve`] obtains hosts and GPUs, [`launcher`] finds an [`ssh`] route to them, and [`job`] runs a command there.
 
+mod exclusions;
 pub mod gpu_env;
 pub mod job;
 pub mod launcher;

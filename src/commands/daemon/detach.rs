@@ -17,7 +17,7 @@ use crate::config::paths::{DaemonScope, socket_path};
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::daemon;
-use crate::os::process::privileges;
+use crate::os::process::{background, privileges};
 
 /// Set in the environment of the background process.
 const DETACHED_ENV_VAR: &str = "PEERMON_DETACHED";
@@ -36,6 +36,7 @@ pub(crate) fn is_detached() -> bool {
     // Fails only for a process group leader, which the terminal's signals do not reach either.
     let _ = setsid();
     let _ = chdir("/");
+    background::close_holder_pipes();
     true
 }
 
@@ -49,7 +50,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
         )
     };
     let args = env::args_os().skip(1).filter(|argument| argument != "--detach");
-    let mut daemon = Command::new(env::current_exe().map_err(to_failure)?)
+    let mut daemon = background::exclude_from_jobs(&mut Command::new(env::current_exe().map_err(to_failure)?))
         .args(args)
         .env(DETACHED_ENV_VAR, "1")
         .stdin(Stdio::null())

@@ -28,6 +28,13 @@ pub enum HoldStep {
     },
     /// Run the job described on standard input
     Supervise,
+    /// Execute a command in a new session on the terminal of standard input
+    Terminal {
+        /// The program
+        program: OsString,
+        /// Its arguments
+        arguments: Vec<OsString>,
+    },
     /// Start a holder in a new session
     Detach {
         /// The holder's instructions, as JSON

@@ -3,19 +3,20 @@
 pub mod args;
 
 use std::error::Error;
+use std::io::ErrorKind;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
-use crate::launch::job::target::{holder, supervisor, takeover};
+use crate::launch::job::target::{holder, supervisor, takeover, terminal};
 use args::HoldStep;
 
 /// Runs one step.
 pub fn run(step: &HoldStep, console: &Console) -> Result<Exit, Failure> {
-    dispatch(step, console).map(|()| Exit::Success).map_err(|error| Failure::new(Exit::WrapperFailed, error, ""))
+    dispatch(step, console).map_err(|error| Failure::new(Exit::WrapperFailed, error, ""))
 }
 
-fn dispatch(step: &HoldStep, console: &Console) -> Result<(), Box<dyn Error>> {
+fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> {
     match step {
         HoldStep::Protocol => {
             console.print(&format!("{}\n", bootstrap::PROTOCOL)).map_err(|failure| failure.message)?
@@ -25,8 +26,17 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<(), Box<dyn Error>> {
             return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());
         }
         HoldStep::Supervise => supervisor::supervise()?,
+        HoldStep::Terminal { program, arguments } => {
+            let (error, program) = (terminal::exec_in_session(program, arguments), program.display());
+            let (exit, message) = match error.kind() {
+                ErrorKind::NotFound => (Exit::SshNotFound, format!("{program}: command not found")),
+                _ => (Exit::SshNotExecutable, format!("cannot execute {program}: {error}")),
+            };
+            Console::new("peermon run").info(message);
+            return Ok(exit);
+        }
         HoldStep::Detach { assignment } => holder::detach(&serde_json::from_str(assignment)?)?,
         HoldStep::Watch { assignment } => holder::watch(&serde_json::from_str(assignment)?)?,
     }
-    Ok(())
+    Ok(Exit::Success)
 }

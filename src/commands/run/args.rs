@@ -8,12 +8,15 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::commands::help;
+use crate::config::export::Export;
 use crate::config::values::{Count, WaitTime};
 use crate::launch::job::caller::environment::Variable;
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon run -- make -j8", "Build on the best host."),
     ("peermon run --gpu 2x24G -- python train.py", "Wait for two GPUs with 24 GB each."),
+    ("peermon run --gpu 1 -t", "Open a shell with a reserved GPU."),
+    ("peermon run --gpu 1 -L 8888:localhost:8888 -- jupyter lab", "Reach a notebook at localhost:8888."),
     ("peermon run -n 2 --gpu 2 -- torchrun train.py", "Train on two hosts with two GPUs each."),
     (
         "parallel -j8 peermon run --gpu 1 -- python train.py --seed {} ::: {1..100}",
@@ -25,7 +28,14 @@ const EXAMPLES: &[(&str, &str)] = &[
 /// `peermon run`
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::examples(EXAMPLES))]
+#[command(mut_arg("command", |command| command.required(false).required_unless_present("terminal")))]
 pub struct RunArgs {
+    /// Allocate a terminal; without COMMAND, run your shell
+    #[arg(short = 't', long, conflicts_with = "num")]
+    pub terminal: bool,
+    /// Forward a local port to the job's host, as ssh -L does; may be repeated
+    #[arg(short = 'L', value_name = "PORT:HOST:HOSTPORT")]
+    pub forwards: Vec<OsString>,
     /// Start one copy on each of N hosts, all or none, with the variables that torchrun needs
     #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
@@ -55,6 +65,9 @@ pub struct JobArgs {
     /// Pass or set an environment variable; may be repeated
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = OsStringValueParser::new().try_map(|text| Variable::parse(&text)))]
     pub env: Vec<Variable>,
+    /// Pass all of the environment, or a minimal set: auto, all or minimal [default: auto]
+    #[arg(long, value_name = "MODE")]
+    pub export: Option<Export>,
     /// Kill the job if it is still running TIME after a signal
     #[arg(long, value_name = "TIME", default_value = "5s", hide_short_help = true)]
     pub grace: WaitTime,

@@ -102,7 +102,7 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     }
     let purpose = if has_session(args) { Purpose::Session } else { Purpose::Listing };
     let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
-    let Connection { host, grant, ssh } = launcher.connect(&mut reserver)?.remove(0);
+    let Connection { host, grant, ssh, .. } = launcher.connect(&mut reserver)?.remove(0);
     let wrap = grant.and_then(|grant| {
         let ticket = Ticket::new(host.id, grant, args.gpu_uuid, &launcher.query.daemon)?;
         let devices = Devices::new(&host, grant.devices, args.gpu_uuid)?;

@@ -4,12 +4,11 @@ pub mod args;
 
 use std::process;
 
-use super::run::{build_launcher, job_spec};
+use super::run::prepare::{Usage, exit_timeout, prepare};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::signals::SignalRelay;
 use crate::launch::job::caller::status::io_failure;
-use crate::launch::job::frames::JobSpec;
 use crate::launch::job::workers::{self, PoolConfig};
 use crate::launch::launcher::add_port_hint;
 use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
@@ -33,14 +32,13 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
         let hint = "use --min N to wait for N hosts, or 'peermon run -n N' to start all or none";
         return Err(Failure::new(Exit::Usage, "--strict does not apply to workers", hint));
     }
-    let spec = JobSpec { nice, ..job_spec(&job, lost_after)? };
-    let launcher = build_launcher(&job, false, console)?;
+    let (mut plan, launcher) = prepare(&job, lost_after, Usage::Workers, console)?;
+    plan.spec.nice = nice;
+    plan.is_watched = if json { console.is_stderr_terminal() } else { console.is_terminal() };
+    let mut reserver = Reserver::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), Purpose::Worker);
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
-    launcher.query.fetch()?;
-    let reserver = Reserver::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), Purpose::Worker);
-    let signals = SignalRelay::install().map_err(io_failure("handle signals"))?;
-    let plan = PoolConfig { count, spec, retire, gpus_by_uuid: job.gpu_uuid, json, control };
-    let code = workers::run(plan, launcher, reserver, &signals, console).report(console);
-    signals.raise_if_interrupted(code);
-    Ok(code)
+    reserver.await_daemon(&launcher.query, console)?;
+    let signals = SignalRelay::install(exit_timeout(&plan), console).map_err(io_failure("handle signals"))?;
+    let config = PoolConfig { count, plan, retire, json, control };
+    Ok(signals.finish(workers::run(config, launcher, reserver, &signals, console), console))
 }

@@ -17,6 +17,10 @@ use super::ticket::Ticket;
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
 pub(super) const GREETING: &str = "peermon-supervisor-1";
 
+/// The version of this build's frames. Version 1 has neither [`JobSpec::version`] nor [`Report::Version`], and each side
+/// sends later additions only to a peer that has announced them.
+pub(crate) const VERSION: u8 = 2;
+
 /// Both sides send a frame at least this often.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -42,6 +46,48 @@ pub(crate) struct JobSpec {
     pub grace: Duration,
     pub nice: u8,
     pub role: Role,
+    /// The caller's [`VERSION`]. This and the following fields are ignored by supervisors of version 1.
+    #[serde(default)]
+    pub version: u8,
+    #[serde(default)]
+    pub process: Option<ProcessSettings>,
+    #[serde(default)]
+    pub terminal: Option<TerminalSpec>,
+    /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
+    #[serde(default)]
+    pub hide_reserved_gpus: Option<HostDaemon>,
+}
+
+impl JobSpec {
+    /// Whether the job is the user's interactive shell.
+    pub fn is_shell(&self) -> bool {
+        self.terminal.is_some_and(|terminal| terminal.is_shell)
+    }
+}
+
+/// The caller's umask and soft resource limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ProcessSettings {
+    pub umask: u32,
+    pub stack: u64,
+    pub open_files: u64,
+    pub core: u64,
+}
+
+/// The terminal to allocate for the job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TerminalSpec {
+    pub size: WindowSize,
+    /// The character that the backspace key sends.
+    pub erase: u8,
+    pub is_utf8: bool,
+    pub is_shell: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WindowSize {
+    pub rows: u16,
+    pub columns: u16,
 }
 
 /// The job's part in the caller's request.
@@ -98,10 +144,11 @@ pub(super) enum ControlMessage {
     EndOfInput,
     /// End the job, starting with this signal.
     Stop(i32),
-    /// All ranks are ready, and will meet at this port.
+    /// Start the command. Ranks will meet at this port.
     Start(u16),
     /// Withdraw the worker, because it is no longer needed.
     Retire,
+    Resize(WindowSize),
 }
 
 /// From the supervisor.
@@ -113,7 +160,9 @@ pub(super) enum Report {
     Stdout(ByteBuf),
     Stderr(ByteBuf),
     Warning(String),
-    /// The rank awaits [`Order::Start`]. The first rank offers a free port.
+    /// The first report to a caller of version 2 or later.
+    Version(u8),
+    /// The supervisor awaits [`ControlMessage::Start`]; in version 1, only that of a rank. The first rank offers a free port.
     Ready(Option<u16>),
     Started,
     Leaving(WithdrawalReason),
@@ -127,6 +176,8 @@ pub(crate) enum JobEnd {
     Signalled(i32),
     NoDirectory(String),
     SetupFailed(String),
+    /// The GPUs could not be reserved, but another attempt may succeed. Since version 2.
+    NotReserved(String),
     /// The worker was not started, because it would have been withdrawn at once.
     Declined(WithdrawalReason),
     NotFound,

@@ -52,6 +52,13 @@ impl Reserver {
         }
     }
 
+    /// Returns the grants of the selected hosts, but keeps the request's positions in their queues.
+    pub fn step_back(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+        for (host, claim) in self.waiter.cancel(self.wait_limit != WaitLimit::None, is_selected) {
+            self.send(client, host, claim);
+        }
+    }
+
     /// Whether a host asked in this round may grant the request later.
     pub fn may_be_granted_later(&self) -> bool {
         self.waiter.most_promising_host().is_some()
@@ -88,7 +95,7 @@ impl Reserver {
     /// as soon as the remaining hosts are too few.
     pub fn reserve_all(
         &mut self,
-        Round { client, table, ranking }: &mut Round<'_>,
+        Round { client, table, ranking, .. }: &mut Round<'_>,
         is_enough: impl Fn(&[Ranked<'_>]) -> bool,
         console: &Console,
     ) -> Result<Vec<(NodeId, Grant)>, Failure> {
@@ -120,9 +127,7 @@ impl Reserver {
             self.waiter.wait_for_slow_hosts();
         }
         let is_unused = |host| reserved.iter().chain(remaining).any(|ranked| ranked.host.id == host);
-        for (host, claim) in self.waiter.cancel(true, is_unused) {
-            self.send(client, host, claim);
-        }
+        self.step_back(client, is_unused);
         Err(self.refusal_error(table))
     }
 

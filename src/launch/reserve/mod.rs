@@ -25,8 +25,10 @@ use crate::scheduler::reservation::waiter::{Obstacle, WaitLimit, Waiter};
 /// Minimum time between two progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a job waits for a daemon that does not answer at first. Without it, a restart would fail most of a sweep.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a job waits for a daemon that does not answer at first. It covers a hang that the service's watchdog ends.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
+/// The same if nothing shows that a daemon is installed or was running.
+const FIRST_START_TIMEOUT: Duration = Duration::from_secs(10);
 const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Converts the value of `--wait [TIME]`.
@@ -65,6 +67,8 @@ pub(crate) struct Round<'a> {
     pub client: &'a mut Client,
     pub table: &'a HostTable,
     pub ranking: Ranking<'a>,
+    /// Set if the round fails only because hosts cannot be reached at present.
+    pub is_outage: bool,
 }
 
 /// One command's request, from the first claim to the last.
@@ -79,6 +83,8 @@ pub(crate) struct Reserver {
     host_count: usize,
     started: Timestamp,
     has_waited: bool,
+    /// Whether a round has failed for lack of an eligible host.
+    has_queued: bool,
     /// Whether a round has brought some hosts, but too few.
     is_contended: bool,
     is_feasibility_known: bool,
@@ -105,6 +111,7 @@ impl Reserver {
             host_count: 1,
             started,
             has_waited: false,
+            has_queued: false,
             is_contended: false,
             is_feasibility_known: false,
             connection_error: None,
@@ -134,10 +141,19 @@ impl Reserver {
     pub fn needs_grant(&self) -> bool {
         let should_queue = match self.purpose {
             Purpose::Listing | Purpose::Session => true,
-            Purpose::Job => self.has_waited,
+            Purpose::Job => self.has_queued,
             Purpose::Worker => false,
         };
         self.gpus.is_some() || self.wait_limit != WaitLimit::None && should_queue
+    }
+
+    /// Whether the wait limit allows another round.
+    pub fn may_wait(&self) -> bool {
+        match self.wait_limit {
+            WaitLimit::None => false,
+            WaitLimit::For(limit) => clock::now().since(self.started) < limit,
+            WaitLimit::Forever => true,
+        }
     }
 
     /// Whether this is the first round.
@@ -157,7 +173,7 @@ impl Reserver {
         let query = query.clone().including_busy_gpus();
         loop {
             let TableReply { mut client, table, .. } = self.begin_round(&query, console)?;
-            let mut round = Round { client: &mut client, table: &table, ranking: query.rank(&table) };
+            let mut round = Round { client: &mut client, table: &table, ranking: query.rank(&table), is_outage: false };
             match attempt(self, &mut round) {
                 Ok(value) => return Ok((value, TableReply { client, table, warnings: Vec::new() })),
                 Err(failure) => self.end_round(&query, &mut round, failure, console)?,
@@ -168,26 +184,50 @@ impl Reserver {
     /// Starts a round by fetching the table. Once waiting has begun, it outlasts a restart of the daemon.
     fn begin_round(&mut self, query: &HostQuery, console: &Console) -> Result<TableReply, Failure> {
         self.connection_error = None;
-        loop {
-            match if self.has_waited { query.fetch() } else { query.fetch_and_warn(console) } {
-                Ok(reply) => return self.check_feasible(query, &reply.table, console).map(|()| reply),
+        let reply = loop {
+            if !self.has_waited {
+                break self.fetch_first(query, console, || query.fetch_and_warn(console))?;
+            }
+            match query.fetch() {
+                Ok(reply) => break reply,
                 // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
-                Err(failure) if self.has_waited => self.wait_for_next_round(query, failure, console)?,
+                Err(failure) => self.wait_for_next_round(query, failure, console)?,
+            }
+        };
+        self.check_feasible(query, &reply.table, console).map(|()| reply)
+    }
+
+    /// Checks that the daemon answers `query`, and waits for it as the first round would.
+    pub fn await_daemon(&mut self, query: &HostQuery, console: &Console) -> Result<(), Failure> {
+        self.fetch_first(query, console, || query.fetch()).map(drop)
+    }
+
+    fn fetch_first(
+        &mut self,
+        query: &HostQuery,
+        console: &Console,
+        fetch: impl Fn() -> Result<TableReply, Failure>,
+    ) -> Result<TableReply, Failure> {
+        let started = clock::now();
+        loop {
+            match fetch() {
                 Err(failure)
-                    if failure.exit == Exit::NoDaemon && clock::now().since(self.started) < self.restart_timeout() =>
+                    if failure.exit == Exit::NoDaemon && clock::now().since(started) < self.restart_timeout(query) =>
                 {
                     self.report_progress(failure.message, console);
                     thread::sleep(RESTART_POLL_INTERVAL);
                 }
-                Err(failure) => return Err(failure),
+                result => return result,
             }
         }
     }
 
-    fn restart_timeout(&self) -> Duration {
+    fn restart_timeout(&self, query: &HostQuery) -> Duration {
+        let is_expected = query.daemon.has_traces(&query.settings.environment);
+        let timeout = if is_expected { RESTART_TIMEOUT } else { FIRST_START_TIMEOUT };
         match (self.purpose, self.wait_limit) {
-            (Purpose::Job, WaitLimit::Forever) => RESTART_TIMEOUT,
-            (Purpose::Job, WaitLimit::For(limit)) => limit.min(RESTART_TIMEOUT),
+            (Purpose::Job | Purpose::Worker, WaitLimit::Forever) => timeout,
+            (Purpose::Job, WaitLimit::For(limit)) => limit.min(timeout),
             _ => Duration::ZERO,
         }
     }
@@ -207,12 +247,14 @@ impl Reserver {
     fn end_round(
         &mut self,
         query: &HostQuery,
-        Round { client, ranking, .. }: &mut Round<'_>,
+        Round { client, ranking, is_outage, .. }: &mut Round<'_>,
         failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
-        let is_retryable = matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
-        if is_retryable && self.wait_limit != WaitLimit::None && self.purpose != Purpose::Worker {
+        let lacks_hosts = !*is_outage && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
+        let is_retryable = lacks_hosts || *is_outage && self.wait_limit != WaitLimit::None;
+        self.has_queued |= lacks_hosts;
+        if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != Purpose::Worker {
             let filtered_out = ranking.filtered_out().filter(|host| self.has_hardware(host) == Some(true));
             for host in self.waiter.shortlist(filtered_out.map(|host| host.id).collect()) {
                 let claim = self.waiter.build_claim(clock::now(), host, 0);

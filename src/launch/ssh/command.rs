@@ -86,7 +86,7 @@ impl SshCommand {
     }
 
     /// Adds a flag after all other options. Call it before [`SshCommand::with_remote_command`].
-    pub fn with_flag(mut self, flag: &str) -> Self {
+    pub fn with_flag(mut self, flag: impl Into<OsString>) -> Self {
         self.0.insert(self.0.len() - 2, flag.into());
         self
     }

@@ -25,6 +25,8 @@ pub(crate) struct Route {
     pub port: u16,
     /// Whether TCP keep-alive is enabled.
     pub keep_alive: bool,
+    /// Whether the name resolves to the host, or the ssh configuration maps it.
+    pub is_name_verified: bool,
     /// The forwardings configured for a host whose name could not be verified.
     pub forwardings: Vec<&'static str>,
     /// The addresses to probe, or why ssh must connect by itself.
@@ -68,7 +70,15 @@ impl Route {
                 if login.naming == Naming::Addresses { host.address.to_string() } else { name.to_owned() };
             let destination = with_user(login, &destination);
             let (forwardings, probe_addresses) = (Vec::new(), Ok(Vec::new()));
-            return Self { options, destination, port: 0, keep_alive: true, forwardings, probe_addresses };
+            return Self {
+                options,
+                destination,
+                port: 0,
+                keep_alive: true,
+                is_name_verified: true,
+                forwardings,
+                probe_addresses,
+            };
         }
         Self::resolve(login, host)
     }
@@ -108,7 +118,12 @@ impl Route {
             options.extend(["-o".into(), key_alias(name)]);
         }
         let forwardings = effective.forwardings.clone();
-        Self { options, forwardings, ..Self::from_config(login, name, effective, address.into_iter().collect()) }
+        Self {
+            options,
+            is_name_verified: false,
+            forwardings,
+            ..Self::from_config(login, name, effective, address.into_iter().collect())
+        }
     }
 
     fn from_config(login: &Login, destination: &str, effective: EffectiveConfig, addresses: Vec<IpAddr>) -> Self {
@@ -120,6 +135,7 @@ impl Route {
             destination: with_user(login, destination),
             port,
             keep_alive,
+            is_name_verified: true,
             forwardings: Vec::new(),
             probe_addresses: no_probe_reason.map_or(Ok(addresses), Err),
         }

@@ -1,5 +1,6 @@
 //! The identity and privileges of processes, and running other programs.
 
+pub mod background;
 pub mod identity;
 pub mod parent;
 pub mod privileges;

@@ -1,4 +1,5 @@
-//! Dask, torchrun, DeepSpeed, Snakemake, GNU parallel and Ansible, on hosts that each have a network namespace and an sshd.
+//! Dask, torchrun, DeepSpeed, Snakemake, Jupyter, GNU parallel and Ansible, on hosts that each have a network namespace
+//! and an sshd.
 
 use crate::doc_pages::read_page;
 use crate::jobs::lab::run_on_network;
@@ -109,4 +110,9 @@ fn torch_deepspeed_gets_free_gpus() {
         "torch",
         &(write_example_script("integrations.md", "--print-include") + include_str!("deepspeed.bash")),
     );
+}
+
+#[test]
+fn jupyter_recipe_reaches_a_reserved_gpu() {
+    run_in_environment("jupyter", &(write_example_script("jobs.md", "jupyter server") + include_str!("jupyter.bash")));
 }

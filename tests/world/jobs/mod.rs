@@ -1,6 +1,9 @@
 //! `peermon run`, `peermon workers` and GPU reservations, through real sshds.
 
+mod context;
+mod endings;
 pub mod lab;
+mod outages;
 mod ranks;
 mod reservations;
 mod run;

@@ -54,7 +54,7 @@ exits 0 'no current peermon on node4' peermon run -n 2 -- hostname >output
 same "$(sort output)" $'node3: node3\nnode5: node5'
 rm ~/.bashrc
 kill "$(</tmp/lab/5/sshd)"
-exits 125 'node5 does not accept ssh' peermon run -n 3 --gpu 1 --wait 30 -- touch started
+exits 125 'node5 does not accept ssh' peermon run -n 3 --gpu 1 --wait 5 -- touch started
 same "$(peermon run -n 2 --gpu 1 --wait 30 -- hostname | sort)" $'node3: node3\nnode4: node4'
 # A request that waits for its second host does not block the first.
 peermon run --gpu 1 --exclude node5 -- sh -c 'echo $$ >blocker; exec sleep 300' &

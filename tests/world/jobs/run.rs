@@ -14,8 +14,8 @@ same "$(peermon run --chdir venv -- pwd)" '/tmp/my project/venv'
 printf '#!/bin/sh\necho "$VIRTUAL_ENV $CONDA_PREFIX $A $B $C ${D:-unset} $*"; ps axww >processes' >venv/bin/tool
 chmod +x venv/bin/tool
 same "$(PATH=$PWD/venv/bin:$PATH VIRTUAL_ENV=v CONDA_PREFIX=c A=secret1 D=d \
-    peermon run --env A --env B=secret=2 --env=C=secret3 -- tool --env E=e)" 'v c secret1 secret=2 secret3 unset --env E=e'
-grep -q 'peermon run --env A' processes
+    peermon run --export minimal --env A --env B=secret=2 --env=C=secret3 -- tool --env E=e)" 'v c secret1 secret=2 secret3 unset --env E=e'
+grep -q 'peermon run --export minimal --env A' processes
 exits 1 '' grep secret processes
 same "$(peermon run -- printf %s $'\xff')" $'\xff'
 head -c 5000000 /dev/urandom >data
@@ -139,15 +139,17 @@ same "$(grep -c 'Permission denied' /tmp/lab/stderr.log)" 3
 }
 
 #[test]
-fn waits_briefly_for_the_daemon() {
+fn waits_for_an_installed_daemon() {
     run(r#"
 start_lab 1
 kill -9 "$(</tmp/lab/1/pid)"
 exits 125 'no daemon' peermon run --no-wait -- true
-exits 125 'no daemon' peermon run -- true
+# Nothing shows that a daemon belongs at this socket, so the wait is short.
+exits 125 'no daemon' timeout 60 peermon run --socket /tmp/missing.sock -- true
 peermon run --gpu 1 -- touch done 2>errors &
 job=$!
 eventually grep -q 'waiting: no daemon' errors
+sleep 12
 start_daemon 1
 wait $job
 test -e done

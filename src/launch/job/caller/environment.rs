@@ -1,4 +1,4 @@
-//! The directory and the environment variables that a job inherits from its caller.
+//! The context that a job inherits from its caller: directory, environment variables, umask and resource limits.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -8,8 +8,36 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, io};
 
-/// Passed on if set, together with all `CONDA_*` variables.
-const INHERITED_VARIABLES: [&str; 3] = ["PATH", "VIRTUAL_ENV", "VIRTUAL_ENV_PROMPT"];
+use nix::sys::resource::{Resource, getrlimit};
+use nix::sys::stat::{Mode, umask};
+
+use crate::launch::gpu_env::SELECTOR_VARS;
+use crate::launch::job::frames::ProcessSettings;
+use crate::os::process::background::JOB_VAR;
+
+// In these lists, a final `*` matches any ending.
+
+/// What every job gets.
+const MINIMAL: &str = "PATH VIRTUAL_ENV VIRTUAL_ENV_PROMPT CONDA_*";
+
+/// Where programs look for libraries and modules.
+const SEARCH_PATHS: &str = "LD_LIBRARY_PATH LIBRARY_PATH CPATH PKG_CONFIG_PATH PYTHONPATH PYTHONHOME PERL5LIB R_LIBS \
+    R_LIBS_USER JULIA_LOAD_PATH JULIA_DEPOT_PATH CLASSPATH NODE_PATH MATLABPATH MODULEPATH";
+
+/// Values that describe the caller's host, account or session.
+const SESSION: &str = "HOME USER LOGNAME SHELL MAIL PWD OLDPWD SHLVL _ HOST HOSTNAME HOSTTYPE MACHTYPE OSTYPE LINES \
+    COLUMNS SSH_* SUDO_* KRB5CCNAME GPG_TTY GPG_AGENT_INFO DISPLAY WAYLAND_DISPLAY XAUTHORITY SESSION_MANAGER WINDOWID \
+    DBUS_SESSION_BUS_ADDRESS XDG_RUNTIME_DIR XDG_SESSION_* XDG_SEAT* XDG_VTNR TMUX TMUX_PANE STY WINDOW VSCODE_* \
+    INVOCATION_ID JOURNAL_STREAM NOTIFY_SOCKET PEERMON_SOCKET";
+
+/// Values that describe a job in which the caller itself runs.
+const ENCLOSING_JOB: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_RANK \
+    PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
+    OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE";
+
+/// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
+const RENDEZVOUS: &str =
+    "MASTER_ADDR MASTER_PORT PET_MASTER_* PET_NNODES PET_NODE_RANK PET_LOCAL_ADDR PET_NPROC_PER_NODE";
 
 /// Prefix of the variables into which [`hide_values`] moves values. With it they cannot affect peermon or ssh.
 const HIDDEN_PREFIX: &str = "PEERMON_JOB_ENV_";
@@ -54,16 +82,74 @@ pub(crate) fn hide_values(variables: &[Variable], command_len: usize) -> io::Res
     Err(Command::new(env::current_exe()?).arg0(&args[0]).args(&args[1..]).envs(hidden).exec())
 }
 
-/// Returns the job's variables, or the name of a requested one that is not set.
-pub(crate) fn variables(requested: &[Variable]) -> Result<Vec<(OsString, OsString)>, &str> {
-    let is_inherited = |name: &str| INHERITED_VARIABLES.contains(&name) || name.starts_with("CONDA_");
-    let mut variables: Vec<_> = env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited)).collect();
-    for Variable { name, value } in requested {
-        let value =
-            value.clone().or_else(|| env::var_os(format!("{HIDDEN_PREFIX}{name}"))).or_else(|| env::var_os(name));
-        variables.push((name.into(), value.ok_or(name.as_str())?));
+/// How much of the caller's context a job gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Inheritance {
+    Minimal,
+    /// Also the search paths of libraries and modules.
+    SearchPaths,
+    /// All variables that are valid on another host, the umask and some resource limits.
+    All,
+}
+
+/// The caller's environment and process settings.
+pub(crate) struct CallerContext {
+    inherited: Vec<(OsString, OsString)>,
+    /// The values of `--env`, which every job gets.
+    requested: Vec<(OsString, OsString)>,
+    pub process: ProcessSettings,
+}
+
+impl CallerContext {
+    /// Reads the context of this process, which must not have started threads or changed its limits yet. Fails with the name
+    /// of a requested variable that is not set.
+    pub fn capture(requested: &[Variable], has_ranks: bool) -> Result<Self, &str> {
+        let assigns_rendezvous = has_ranks || env::var_os(JOB_VAR).is_some();
+        let is_portable = |name: &OsStr| {
+            let is_local = is_listed(SESSION, name) || SELECTOR_VARS.iter().any(|selector| name == *selector);
+            !(is_local || is_listed(ENCLOSING_JOB, name) || assigns_rendezvous && is_listed(RENDEZVOUS, name))
+        };
+        let inherited = env::vars_os().filter(|(name, _)| is_portable(name)).collect();
+        let mut values = Vec::new();
+        for Variable { name, value } in requested {
+            let value =
+                value.clone().or_else(|| env::var_os(format!("{HIDDEN_PREFIX}{name}"))).or_else(|| env::var_os(name));
+            values.push((name.into(), value.ok_or(name.as_str())?));
+        }
+        // The mask can be read only by changing it.
+        let mask = umask(Mode::all());
+        umask(mask);
+        let limit = |resource| getrlimit(resource).map_or(u64::MAX, |(soft, _)| soft);
+        let process = ProcessSettings {
+            umask: mask.bits(),
+            stack: limit(Resource::RLIMIT_STACK),
+            open_files: limit(Resource::RLIMIT_NOFILE),
+            core: limit(Resource::RLIMIT_CORE),
+        };
+        Ok(Self { inherited, requested: values, process })
     }
-    Ok(variables)
+
+    /// The job's variables. A later entry overrides an earlier one.
+    pub fn variables(&self, inheritance: Inheritance) -> Vec<(OsString, OsString)> {
+        let inherited = self.inherited.iter().filter(|(name, _)| match inheritance {
+            Inheritance::Minimal => is_listed(MINIMAL, name),
+            Inheritance::SearchPaths => is_listed(MINIMAL, name) || is_listed(SEARCH_PATHS, name),
+            Inheritance::All => true,
+        });
+        inherited.chain(&self.requested).cloned().collect()
+    }
+
+    /// Whether `--env` chooses the job's GPUs.
+    pub fn selects_gpus(&self) -> bool {
+        self.requested.iter().any(|(name, _)| SELECTOR_VARS.iter().any(|selector| name == selector))
+    }
+}
+
+fn is_listed(list: &str, name: &OsStr) -> bool {
+    list.split_whitespace().any(|pattern| match pattern.strip_suffix('*') {
+        Some(prefix) => name.as_bytes().starts_with(prefix.as_bytes()),
+        None => name == pattern,
+    })
 }
 
 /// Returns the job's directory. `$PWD` is preferred, because the resolved path of a shared directory can differ by host.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 
-use super::remote::{Streams, write_blocking};
+use super::streams::{Streams, write_blocking};
 use crate::model::HostName;
 
 /// A longer line is split.

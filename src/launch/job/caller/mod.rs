@@ -1,13 +1,21 @@
 //! The side of a job that runs on the caller's host.
 //!
-//! [`bootstrap`] builds the remote command line, [`transport`] starts ssh, and [`remote`] controls one job through it.
-//! [`ranks`] controls one job on each of several hosts.
+//! A [`plan`] becomes a job for each chosen host. `transport` starts ssh with the command line from [`bootstrap`], and
+//! [`remote`] controls the job through it. [`foreground`] runs one job or several `ranks`, and tries again as [`retry`] allows.
 
 pub mod bootstrap;
 pub mod environment;
+pub mod foreground;
 pub mod labelled;
-pub mod ranks;
+pub mod liveness;
+pub mod plan;
+mod ranks;
+mod reader;
 pub mod remote;
+pub mod retry;
 pub mod signals;
+mod ssh_messages;
 pub mod status;
-pub mod transport;
+pub mod streams;
+pub mod terminal;
+mod transport;

@@ -2,27 +2,25 @@
 //!
 //! Each supervisor first takes over its GPUs and enters the directory. No command starts until all have done so.
 
+use std::sync::Arc;
 use std::{io, thread};
 
 use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::Signal;
 
+use super::foreground;
 use super::labelled::LabelledOutput;
-use super::remote::{JobHandle, Notice, Outcome, RemoteJob, Streams};
+use super::liveness::HostMonitor;
+use super::plan::{JobPlan, PlacedJob};
+use super::remote::{JobHandle, Outcome};
 use super::signals::SignalRelay;
-use super::status::print_notice;
+use super::status::describe_signal;
+use super::streams::Streams;
 use crate::cli::console::Console;
-use crate::launch::job::frames::{JobEnd, JobSpec, Role};
+use crate::launch::job::frames::{JobEnd, Role};
 use crate::launch::job::rendezvous;
-use crate::launch::ssh::command::SshCommand;
+use crate::launch::launcher::Connection;
 use crate::model::HostView;
-
-/// A job and the host chosen for it.
-pub(crate) struct PlacedJob {
-    pub host: HostView,
-    pub ssh: SshCommand,
-    pub spec: JobSpec,
-}
 
 enum Event {
     Ready(Option<u16>),
@@ -31,22 +29,23 @@ enum Event {
 }
 
 /// Waits for all copies. Returns the first that failed, or rank 0 if none did. `gpus` is the number on each host.
-pub(crate) fn run(
-    ranks: Vec<PlacedJob>,
+pub(super) fn run(
+    plan: &JobPlan,
+    connections: Vec<Connection>,
     gpus: Option<usize>,
+    monitor: &Arc<HostMonitor>,
     signals: &SignalRelay,
-    console: &Console,
 ) -> io::Result<(HostView, Outcome)> {
-    let mut hosts: Vec<HostView> = ranks.iter().map(|placed| placed.host.clone()).collect();
+    let mut hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
     let ((sender, events), mut jobs) = (channel::unbounded(), Vec::new());
     let signal_sender = sender.clone();
     signals.forward_to(move |signal| signal_sender.send(Event::Signal(signal)).is_ok());
-    for (rank, mut placed) in ranks.into_iter().enumerate() {
-        placed.spec.role = Role::Rank { address: placed.host.address, is_first: rank == 0 };
+    for (rank, connection) in connections.into_iter().enumerate() {
+        let mut placed = plan.place(connection, Role::Rank { address: hosts[rank].address, is_first: rank == 0 });
         placed.spec.variables.splice(..0, rendezvous::variables(&hosts, rank, gpus));
-        jobs.push(start(rank, placed, hosts.len() > 1, sender.clone(), console.clone())?);
+        jobs.push(start(rank, placed, hosts.len() > 1, sender.clone(), Arc::clone(monitor), plan.console.clone())?);
     }
-    let (rank, outcome) = coordinate(&jobs, &hosts, &events, console);
+    let (rank, outcome) = coordinate(&jobs, &hosts, &events, &plan.console);
     Ok((hosts.swap_remove(rank), outcome))
 }
 
@@ -55,21 +54,14 @@ fn start(
     placed: PlacedJob,
     label_output: bool,
     events: Sender<Event>,
+    monitor: Arc<HostMonitor>,
     console: Console,
 ) -> io::Result<JobHandle> {
-    let PlacedJob { host, ssh, spec } = placed;
-    let output = LabelledOutput::new(&host.name, false);
-    let job = RemoteJob::start(
-        ssh,
-        spec.clone(),
-        if label_output { output.streams(rank == 0) } else { Streams::inherited() },
-    )?;
+    let output = LabelledOutput::new(&placed.host.name, false);
+    let job = placed.start(if label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
     let handle = job.handle();
     thread::spawn(move || {
-        let outcome = job.wait(|notice| match notice {
-            Notice::Ready(port) => drop(events.send(Event::Ready(port))),
-            notice => print_notice(&notice, &host.name, &spec, &console),
-        });
+        let outcome = foreground::wait(job, &placed, &monitor, &console, |port| drop(events.send(Event::Ready(port))));
         let _ = events.send(Event::Finished(rank, output.finish().map_or_else(Outcome::StreamFailed, |()| outcome)));
     });
     Ok(handle)
@@ -105,7 +97,7 @@ fn coordinate(jobs: &[JobHandle], hosts: &[HostView], events: &Receiver<Event>, 
                     match outcome {
                         Outcome::Ended(JobEnd::Exited(code)) => report_failure(format!("exited with status {code}")),
                         Outcome::Ended(JobEnd::Signalled(signal)) => {
-                            report_failure(format!("was killed by signal {signal}"))
+                            report_failure(format!("was killed by {}", describe_signal(signal)))
                         }
                         _ => {}
                     }

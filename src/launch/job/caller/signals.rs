@@ -1,34 +1,48 @@
-//! Forwards the caller's signals to its jobs.
+//! Forwards the caller's signals to its jobs, and makes sure that the caller ends after one.
 
-use std::sync::{Arc, Mutex};
-use std::{io, thread};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use std::{io, process, thread};
 
+use crossbeam::channel::{self, Receiver};
 use nix::sys::signal::Signal;
-use signal_hook::consts::{SIGINT, SIGTERM};
+use procfs::process::Process;
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
-/// Forwards INT and TERM to a receiver. Without one they have their default effect.
+use super::status::JobStatus;
+use super::terminal;
+use crate::cli::console::Console;
+
+/// How long a signalled caller waits for its last messages to be accepted. The reader may have stopped.
+const PRINT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Forwards INT and TERM to a receiver. Without one they have their default effect, as HUP and QUIT always do. A signal that
+/// was ignored at startup stays ignored.
 #[derive(Clone, Default)]
 pub(crate) struct SignalRelay(Arc<Mutex<RelayState>>);
 
 #[derive(Default)]
 struct RelayState {
     receiver: Option<Box<dyn FnMut(Signal) -> bool + Send>>,
-    was_interrupted: bool,
+    /// What a signal would stop, such as "the job on node3".
+    subject: Option<String>,
+    first_signal: Option<Signal>,
+    /// Disconnects when the signal has been announced.
+    announced: Option<Receiver<()>>,
 }
 
 impl SignalRelay {
-    pub fn install() -> io::Result<Self> {
-        let (mut signals, relay) = (Signals::new([SIGINT, SIGTERM])?, Self::default());
+    /// `exit_timeout` is the time from the first signal until the process ends, even if it is blocked on its output.
+    pub fn install(exit_timeout: Duration, console: &Console) -> io::Result<Self> {
+        let relayed = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
+        let mut signals =
+            Signals::new(relayed.into_iter().filter(|signal| !is_ignored(*signal)).map(|signal| signal as i32))?;
+        let (relay, console) = (Self::default(), console.clone());
         let shared = relay.clone();
         thread::spawn(move || {
             for signal in signals.forever().flat_map(Signal::try_from) {
-                let mut state = shared.state();
-                state.was_interrupted |= signal == Signal::SIGINT;
-                if !state.receiver.as_mut().is_some_and(|receiver| receiver(signal)) {
-                    let _ = emulate_default_handler(signal as i32);
-                }
+                shared.handle(signal, exit_timeout, &console);
             }
         });
         Ok(relay)
@@ -39,14 +53,78 @@ impl SignalRelay {
         self.state().receiver = Some(Box::new(receiver));
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, RelayState> {
-        self.0.lock().expect("a panic ends the process")
+    /// Sets what the message about a signal names. Without a subject there is no message.
+    pub fn set_subject(&self, subject: Option<String>) {
+        self.state().subject = subject;
     }
 
-    /// A shell leaves a loop on Ctrl-C only if its child died of the signal.
-    pub fn raise_if_interrupted(&self, code: i32) {
-        if code == 128 + SIGINT && self.state().was_interrupted {
-            let _ = emulate_default_handler(SIGINT);
+    /// The first signal that has arrived.
+    pub fn received(&self) -> Option<Signal> {
+        self.state().first_signal
+    }
+
+    /// Prints the error of `status`, if any, and returns its code.
+    pub fn finish(&self, status: JobStatus, console: &Console) -> i32 {
+        let (code, console) = (status.code, console.clone());
+        let Some(signal) = self.received() else { return status.report(&console) };
+        self.await_announcement();
+        let _ = in_background(move || _ = status.report(&console)).recv_timeout(PRINT_TIMEOUT);
+        // A shell leaves a loop on Ctrl-C only if its child died of the signal.
+        if signal == Signal::SIGINT && code == 128 + signal as i32 {
+            let _ = emulate_default_handler(signal as i32);
+        }
+        code
+    }
+
+    fn handle(&self, signal: Signal, exit_timeout: Duration, console: &Console) {
+        let mut state = self.state();
+        if state.first_signal.is_none() {
+            state.first_signal = Some(signal);
+            if let Some(subject) = state.subject.clone() {
+                let console = console.clone();
+                state.announced = Some(in_background(move || {
+                    terminal::restore();
+                    console.info(format_args!("received {signal}; stopping {subject}"));
+                }));
+            }
+            thread::spawn(move || {
+                thread::sleep(exit_timeout);
+                terminal::restore();
+                process::exit(128 + signal as i32);
+            });
+        }
+        let is_forwarded = matches!(signal, Signal::SIGINT | Signal::SIGTERM)
+            && state.receiver.as_mut().is_some_and(|receiver| receiver(signal));
+        drop(state);
+        if !is_forwarded {
+            self.await_announcement();
+            terminal::restore();
+            let _ = emulate_default_handler(signal as i32);
         }
     }
+
+    fn await_announcement(&self) {
+        let announced = self.state().announced.take();
+        let _ = announced.map(|announced| announced.recv_timeout(PRINT_TIMEOUT));
+    }
+
+    fn state(&self) -> MutexGuard<'_, RelayState> {
+        self.0.lock().expect("a panic ends the process")
+    }
+}
+
+/// Whether this process ignores `signal`, as it does HUP under nohup and INT in the background of a script.
+pub(super) fn is_ignored(signal: Signal) -> bool {
+    let status = Process::myself().and_then(|process| process.status());
+    status.is_ok_and(|status| status.sigign >> (signal as u32 - 1) & 1 == 1)
+}
+
+/// Runs a task that can block. The channel disconnects when it is done.
+fn in_background(task: impl FnOnce() + Send + 'static) -> Receiver<()> {
+    let (running, done) = channel::bounded(0);
+    thread::spawn(move || {
+        task();
+        drop(running);
+    });
+    done
 }

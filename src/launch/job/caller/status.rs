@@ -2,6 +2,7 @@
 
 use std::io;
 
+use nix::sys::signal::Signal;
 use signal_hook::consts::SIGPIPE;
 
 use super::remote::{Notice, Outcome, WARN_AFTER};
@@ -9,6 +10,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::frames::{JobEnd, JobSpec};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::ssh::login_error::LoginError;
 use crate::model::HostName;
 
 /// An exit code, and the error to print with it.
@@ -45,7 +47,9 @@ impl JobStatus {
                 let message = format!("cannot change to directory {} on {host}: {reason}", spec.directory.display());
                 fail(Exit::Failed, message, "run from a shared directory, or use --chdir DIR")
             }
-            Outcome::Ended(JobEnd::SetupFailed(reason)) => fail(Exit::Failed, format!("{host}: {reason}"), ""),
+            Outcome::Ended(JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason)) => {
+                fail(Exit::Failed, format!("{host}: {reason}"), "")
+            }
             Outcome::Ended(JobEnd::Declined(reason)) => {
                 fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
             }
@@ -60,15 +64,28 @@ impl JobStatus {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
                 fail(Exit::Failed, format!("found no current peermon on {host}"), hint)
             }
-            Outcome::NotConnected(Some(EXIT_SSH_FAILED) | None) => connection_lost(format!("ssh to {host} failed")),
+            Outcome::NotConnected { code: Some(EXIT_SSH_FAILED) | None, error, could_prompt } => {
+                let detail =
+                    if let LoginError::Network(message) = &error { format!(" ({message})") } else { String::new() };
+                let hint = error.hint(host.as_str(), could_prompt);
+                let failure = Failure::new(Exit::Network, format_args!("ssh to {host} failed{detail}"), hint);
+                Self { code: EXIT_SSH_FAILED, failure: Some(failure) }
+            }
+            Outcome::Interrupted => connection_lost(format!("the connection to {host} broke before the job started")),
             Outcome::LoginTimedOut => connection_lost(format!("the login to {host} timed out")),
-            Outcome::NotConnected(Some(code)) => {
+            Outcome::NotConnected { code: Some(code), .. } => {
                 let message = format!("ssh exited with status {code} before the job started on {host}");
                 fail(Exit::Failed, message, &format!("check that 'ssh {host} peermon --version' works"))
             }
-            Outcome::StreamFailed(error) if error.kind() == io::ErrorKind::BrokenPipe => Self::from(128 + SIGPIPE),
-            Outcome::StreamFailed(error) => io_failure("relay the job's input or output")(error).into(),
+            Outcome::StreamFailed(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                let message = format!("stopped the job on {host}, because its output was closed");
+                Self { code: 128 + SIGPIPE, failure: Some(Failure::new(Exit::Failed, message, "")) }
+            }
+            Outcome::StreamFailed(error) => {
+                io_failure(&format!("relay the input or output of the job on {host}"))(error).into()
+            }
             Outcome::Disconnected => connection_lost(format!("the connection to {host} closed before the job ended")),
+            Outcome::Rebooted => connection_lost(format!("{host} has rebooted, which ended the job")),
             Outcome::TimedOut | Outcome::HostDown => {
                 connection_lost(format!("lost contact with {host}; if it is still up, it will end the job"))
             }
@@ -80,6 +97,11 @@ impl JobStatus {
         self.failure.inspect(|failure| console.print_failure(failure));
         self.code
     }
+}
+
+/// A signal's number and name, such as "signal 9 (SIGKILL)".
+pub(super) fn describe_signal(number: i32) -> String {
+    Signal::try_from(number).map_or_else(|_| format!("signal {number}"), |name| format!("signal {number} ({name})"))
 }
 
 pub(crate) fn io_failure(action: &str) -> impl Fn(io::Error) -> Failure {

@@ -1,40 +1,97 @@
 //! Starts the ssh client that carries a job, so that only the job's own rules end the connection.
 
-use std::io;
+use std::ffi::OsString;
 use std::process::{Child, Command, Stdio};
+use std::{env, io};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use procfs::process::Process;
 
-use super::bootstrap;
+use super::{bootstrap, signals};
 use crate::launch::ssh::command::SshCommand;
 use crate::launch::ssh::effective::EffectiveConfig;
 
-/// Starts a supervisor through `ssh`. All three streams are piped: ssh would make a shared stderr non-blocking.
-pub(super) fn open(ssh: SshCommand, nice: u8) -> io::Result<Child> {
-    // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
-    let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
-    // This ssh ends with the job, and would end every session that shares its connection.
-    if EffectiveConfig::from_command(&mut ssh.clone().with_flag("-G").into_process()).is_foreground_master {
-        ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
-    }
-    // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
-    let mut command = Command::new("/bin/sh");
-    command
-        .args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"])
-        .args(ssh.args())
-        .arg(bootstrap::supervisor_command(nice));
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // On a shared connection, ssh handles even the signals that it inherits as ignored, so they are also blocked.
-    let blocked: SigSet = [Signal::SIGINT, Signal::SIGTERM].into_iter().chain(ignored_hangup()).collect();
-    let previous = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    let child = command.spawn();
-    previous.thread_set_mask()?;
-    child
+/// The ssh command for one job.
+pub(super) struct Transport {
+    ssh: SshCommand,
+    /// Whether ssh may ask for a password or about a host key.
+    pub may_prompt: bool,
+    /// The account that ssh will log in to, if it says so.
+    pub user: Option<String>,
 }
 
-/// `SIGHUP` if this process ignores it, as under nohup.
-fn ignored_hangup() -> Option<Signal> {
-    let ignored = Process::myself().and_then(|process| process.status()).ok()?.sigign;
-    (ignored >> (Signal::SIGHUP as u32 - 1) & 1 == 1).then_some(Signal::SIGHUP)
+impl Transport {
+    /// Adapts `ssh` to a job. `forwards` are the values of `-L`, and `is_concurrent` says that other logins are starting too.
+    pub fn new(ssh: SshCommand, forwards: &[OsString], is_concurrent: bool) -> Self {
+        // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
+        let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
+        let config = EffectiveConfig::from_command(&mut ssh.clone().with_flag("-G").into_process());
+        // This ssh ends with the job, and would end every session that shares its connection.
+        if config.is_foreground_master {
+            ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
+        }
+        let may_prompt = !is_concurrent && can_user_answer();
+        let has_forwards = !forwards.is_empty() || has_forward_option(&ssh);
+        // These come after the user's -o options, and so override only the configuration files.
+        let overrides = [
+            (!may_prompt, "BatchMode=yes"),
+            // Before OpenSSH 7.6, this option is an error.
+            (config.remote_command.is_some(), "RemoteCommand=none"),
+            (true, "PermitLocalCommand=no"),
+            (true, "ForwardX11=no"),
+            (!has_forwards, "ClearAllForwardings=yes"),
+            // A shared connection would keep the port after the job has ended.
+            (has_forwards, "ControlPath=none"),
+        ];
+        for (_, option) in overrides.into_iter().filter(|(applies, _)| *applies) {
+            ssh = ssh.with_flag("-o").with_flag(option);
+        }
+        for forward in forwards {
+            ssh = ssh.with_flag("-L").with_flag(forward);
+        }
+        Self { ssh, may_prompt, user: config.user }
+    }
+
+    /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
+    pub fn open(&self, nice: u8) -> io::Result<Child> {
+        // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(self.ssh.args());
+        command.arg(bootstrap::supervisor_command(nice));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        if !self.may_prompt {
+            // BatchMode does not reach the ssh that connects to a jump host.
+            command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
+        }
+        // On a shared connection, ssh handles even the signals that it inherits as ignored, so they are also blocked.
+        let ignored_hangup = Some(Signal::SIGHUP).filter(|signal| signals::is_ignored(*signal));
+        let blocked: SigSet = [Signal::SIGINT, Signal::SIGTERM].into_iter().chain(ignored_hangup).collect();
+        let previous = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+        let child = command.spawn();
+        previous.thread_set_mask()?;
+        child
+    }
+}
+
+/// Whether a prompt would reach the user. In a background process group, as under GNU parallel, it would stop ssh.
+fn can_user_answer() -> bool {
+    let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
+    if env::var_os("SSH_ASKPASS_REQUIRE").is_some_and(|value| value == "force") {
+        return true;
+    }
+    match Process::myself().and_then(|process| process.stat()) {
+        Ok(stat) if stat.tty_nr != 0 => stat.tpgid == stat.pgrp,
+        _ => is_set("SSH_ASKPASS") && (is_set("DISPLAY") || is_set("WAYLAND_DISPLAY")),
+    }
+}
+
+/// Whether the user has asked for a port forwarding with `-o`.
+fn has_forward_option(ssh: &SshCommand) -> bool {
+    let mut options = ssh.args().windows(2).filter(|pair| pair[0] == "-o").map(|pair| pair[1].to_ascii_lowercase());
+    options.any(|option| {
+        let option = option.to_string_lossy();
+        ["localforward", "remoteforward", "dynamicforward"]
+            .iter()
+            .any(|keyword| option.trim_start().starts_with(keyword))
+    })
 }

@@ -13,7 +13,7 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
-use super::processes::{JobProcesses, Leader, MARKER_VAR};
+use super::processes::{JobProcesses, Leader};
 use super::wrong_gpu::WrongGpuCheck;
 use crate::client::{Client, DaemonEndpoint, DaemonLocation, DaemonSelector};
 use crate::config::Environment;
@@ -22,15 +22,13 @@ use crate::config::seeds::HostAddress;
 use crate::launch::job::ticket::Ticket;
 use crate::model::reservation::{Hold, HoldAnswer};
 use crate::os::clock;
+use crate::os::process::background::{self, MIN_HOLDER_FD, RESERVATION_VAR};
 
 /// Well inside the grace period of a restarted daemon.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The default of `[ssh] gpu_idle_timeout`.
 const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-
-/// The job inherits the holder's pipe at or above this number, out of the way of shell redirections.
-const MIN_PIPE_FD: i32 = 100;
 
 /// Decides whether a reservation can lapse while the job's first process is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +57,7 @@ impl HolderConfig {
     fn step_command(&self, name: &str) -> io::Result<Command> {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("peermon").args(["hold", name, &serde_json::to_string(self)?]).current_dir("/");
+        background::exclude_from_jobs(&mut command);
         Ok(command)
     }
 
@@ -111,7 +110,7 @@ pub(super) fn start(
     command: &mut Command,
     warn: impl Fn(&str),
 ) -> io::Result<()> {
-    command.env(MARKER_VAR, ticket.request.to_string());
+    command.env(RESERVATION_VAR, ticket.request.to_string());
     let settings =
         read_files(&Environment::of_process()).inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
     let idle_timeout = settings.ok().and_then(|(settings, _)| settings.ssh.gpu_idle_timeout);
@@ -132,13 +131,14 @@ pub(super) fn start(
     parent.wait()?;
     ready.map_err(|_| io::Error::other("the reservation holder did not start"))?;
     // The duplicate stays open on purpose, and is not close-on-exec.
-    fcntl(&writer, FcntlArg::F_DUPFD(MIN_PIPE_FD))?;
+    fcntl(&writer, FcntlArg::F_DUPFD(MIN_HOLDER_FD))?;
     Ok(())
 }
 
 /// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
 pub(crate) fn detach(config: &HolderConfig) -> io::Result<()> {
     setsid()?;
+    background::close_holder_pipes();
     config.step_command("watch")?.spawn().map(drop)
 }
 

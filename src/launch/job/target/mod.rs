@@ -1,10 +1,15 @@
 //! The side of a job that runs on the target host.
 //!
-//! The [`supervisor`] runs the job, after [`takeover`] has started the [`holder`] of its reservation.
+//! The [`supervisor`] runs the job after `setup` has prepared it. [`takeover`] starts the [`holder`] of its reservation.
 
+mod channel;
+mod descendants;
 pub mod holder;
-pub mod host_watch;
-pub mod processes;
+mod host_watch;
+mod processes;
+mod setup;
+mod shell_warnings;
 pub mod supervisor;
 pub mod takeover;
+pub mod terminal;
 mod wrong_gpu;

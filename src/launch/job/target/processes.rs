@@ -4,21 +4,15 @@
 //! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
 
 use std::os::fd::AsFd;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::Pid;
 use procfs::process::{Process, Stat, all_processes};
 use serde::{Deserialize, Serialize};
 
 use crate::os::clock;
-
-/// The environment variable that marks a job's processes.
-pub(super) const MARKER_VAR: &str = "PEERMON_RESERVATION";
+use crate::os::process::background::RESERVATION_VAR;
 
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
 const POLL_MIN: Duration = Duration::from_millis(1);
@@ -60,7 +54,7 @@ impl JobProcesses {
     pub fn new(leader: Leader, request: u64) -> Self {
         Self {
             leader,
-            marker: format!("{MARKER_VAR}={request}"),
+            marker: format!("{RESERVATION_VAR}={request}"),
             watched: (leader.pid, leader.started),
             poll_interval: POLL_MIN,
         }
@@ -95,49 +89,12 @@ impl JobProcesses {
     }
 }
 
-/// The processes that a supervisor ends: a process group and, if marked, descendants that have left it.
-pub(super) struct ProcessSet {
-    pub group: Pid,
-    /// `NAME=VALUE` in the environment of those descendants, and the supervisor, which is older than all of them.
-    pub marker: Option<(String, Leader)>,
-}
-
-impl ProcessSet {
-    /// Whether any member other than a zombie is left.
-    pub fn is_running(&self) -> bool {
-        running_processes().any(|stat| stat.pgrp == self.group.as_raw() || self.is_marked(&stat))
-    }
-
-    /// Errors are ignored, because any member may already have ended.
-    pub fn signal(&self, signal: Signal) {
-        let escaped_members: Vec<Stat> =
-            running_processes().filter(|stat| stat.pgrp != self.group.as_raw() && self.is_marked(stat)).collect();
-        let _ = killpg(self.group, signal);
-        for stat in escaped_members {
-            let _ = kill(Pid::from_raw(stat.pid), signal);
-        }
-    }
-
-    /// Starts a process that kills the group if this process dies before killing it.
-    pub fn spawn_guard(&self) -> io::Result<Child> {
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", &format!("read -r _; kill -s KILL -- -{}", self.group)]).process_group(0);
-        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
-    }
-
-    fn is_marked(&self, stat: &Stat) -> bool {
-        self.marker
-            .as_ref()
-            .is_some_and(|(marker, parent)| stat.starttime >= parent.started && has_variable(stat.pid, marker))
-    }
-}
-
-fn has_variable(pid: i32, assignment: &str) -> bool {
+pub(super) fn has_variable(pid: i32, assignment: &str) -> bool {
     let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     variables.split(|byte| *byte == 0).any(|variable| variable == assignment.as_bytes())
 }
 
-fn running_processes() -> impl Iterator<Item = Stat> {
+pub(super) fn running_processes() -> impl Iterator<Item = Stat> {
     all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat()).filter(has_threads)
 }
 

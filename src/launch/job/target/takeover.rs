@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{env, io, thread};
 
 use super::holder::{self, JobKind};
+use super::shell_warnings;
 use crate::client::{Client, ClientError};
 use crate::launch::gpu_env::Devices;
 use crate::launch::job::find_daemon::FindError;
@@ -33,21 +34,26 @@ pub(crate) enum TakeoverError {
     Io(#[from] io::Error),
 }
 
-/// Reserves the GPUs for this process and its descendants, and restricts `command` to them.
+impl TakeoverError {
+    /// Whether the daemon may recover, for example after a restart.
+    pub(super) fn is_temporary(&self) -> bool {
+        matches!(self, Self::Daemon(FindError::NoResponse) | Self::NoSample | Self::Client(_))
+    }
+}
+
+/// Reserves the GPUs for this process and its descendants, and restricts `command` to them. `pause` sleeps between
+/// attempts, and returns false to give up.
 pub(super) fn take_over(
     ticket: &Ticket,
     kind: JobKind,
     command: &mut Command,
     warn: impl Fn(&str),
+    mut pause: impl FnMut(Duration) -> bool,
 ) -> Result<(), TakeoverError> {
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
     let (client, held, devices) = loop {
         match try_hold(ticket) {
-            Err(TakeoverError::Daemon(FindError::NoResponse) | TakeoverError::NoSample | TakeoverError::Client(_))
-                if clock::now() < deadline =>
-            {
-                thread::sleep(RETRY_DELAY);
-            }
+            Err(error) if error.is_temporary() && clock::now() < deadline && pause(RETRY_DELAY) => {}
             result => break result?,
         }
     };
@@ -61,6 +67,13 @@ pub(super) fn take_over(
         None => warn("the host runs an older daemon; the GPUs are reserved only briefly"),
     }
     command.envs(devices.environment()?);
+    if kind == JobKind::Login {
+        shell_warnings::check_startup_files(&warn);
+    }
+    let mentions_tmux = |word: &OsStr| word.to_string_lossy().contains("tmux");
+    if kind == JobKind::Login || command.get_args().chain([command.get_program()]).any(mentions_tmux) {
+        shell_warnings::check_tmux(&devices.index_list(), &warn);
+    }
     Ok(())
 }
 
@@ -78,7 +91,11 @@ pub(crate) fn exec_shell(
     } else {
         (JobKind::Command, vec![OsStr::new("-c"), command_line])
     };
-    match take_over(ticket, kind, shell.args(arguments), &warn) {
+    let pause = |delay| {
+        thread::sleep(delay);
+        true
+    };
+    match take_over(ticket, kind, shell.args(arguments), &warn, pause) {
         Ok(()) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
         Err(error @ TakeoverError::Daemon(FindError::OtherUser)) => {

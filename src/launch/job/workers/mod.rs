@@ -16,10 +16,10 @@ use std::{mem, thread};
 use crossbeam::channel::{self, Sender};
 use nix::sys::signal::Signal;
 
+use super::caller::plan::JobPlan;
 use super::caller::remote::{Notice, Outcome};
 use super::caller::signals::SignalRelay;
 use super::caller::status::JobStatus;
-use super::frames::JobSpec;
 use crate::cli::console::Console;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::Reserver;
@@ -29,9 +29,8 @@ use search::{Demand, SearchResult};
 /// What to keep running.
 pub(crate) struct PoolConfig {
     pub count: usize,
-    pub spec: JobSpec,
+    pub plan: JobPlan,
     pub retire: Option<OsString>,
-    pub gpus_by_uuid: bool,
     pub json: bool,
     /// Whether to read commands from standard input.
     pub control: bool,

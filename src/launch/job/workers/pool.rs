@@ -16,13 +16,15 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::client::Client;
 use crate::launch::job::caller::labelled::LabelledOutput;
-use crate::launch::job::caller::remote::{JobHandle, Notice, Outcome, RemoteJob, SILENCE_POLL_INTERVAL};
+use crate::launch::job::caller::liveness::{HostMonitor, Liveness};
+use crate::launch::job::caller::remote::{JobHandle, Notice, Outcome};
+use crate::launch::job::caller::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailures};
 use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
 use crate::launch::job::find_daemon::HostDaemon;
 use crate::launch::job::frames::{JobEnd, Role, WithdrawalReason};
-use crate::launch::job::ticket::Ticket;
 use crate::launch::launcher::Connection;
 use crate::launch::reserve::Reserver;
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::{HostView, NodeId, Timestamp};
 use crate::os::clock;
 
@@ -57,8 +59,10 @@ pub(super) struct Pool<'a> {
     backoff: Backoff,
     /// The hosts on which the command has started at some time.
     started_on: BTreeSet<NodeId>,
-    /// The hosts that gossip reports as down, and when the daemon was asked.
-    down_hosts_cache: Option<(BTreeSet<NodeId>, Timestamp)>,
+    /// The hosts that have refused the login, with the errors.
+    refused: BTreeMap<NodeId, Failure>,
+    start_failures: StartFailures,
+    monitor: HostMonitor,
     /// Set once the pool is shutting down.
     result: Option<JobStatus>,
 }
@@ -68,6 +72,7 @@ impl<'a> Pool<'a> {
         let (workers, backoff) = (BTreeMap::new(), Backoff::default());
         Self {
             config,
+            monitor: HostMonitor::new(query.clone()),
             query,
             events,
             console,
@@ -75,14 +80,22 @@ impl<'a> Pool<'a> {
             serial: 0,
             backoff,
             started_on: BTreeSet::new(),
-            down_hosts_cache: None,
+            refused: BTreeMap::new(),
+            start_failures: StartFailures::default(),
             result: None,
         }
     }
 
     pub fn demand(&self) -> Demand {
         let occupied = self.workers.values().map(|worker| worker.host.id).collect();
-        Demand { target: self.config.count, active: self.active().len(), occupied, backoff: self.backoff.clone() }
+        Demand {
+            target: self.config.count,
+            active: self.active().len(),
+            occupied,
+            backoff: self.backoff.clone(),
+            refused: self.refused.clone(),
+            has_started: !self.started_on.is_empty(),
+        }
     }
 
     /// Returns the result once the pool has shut down.
@@ -90,17 +103,19 @@ impl<'a> Pool<'a> {
         match event {
             Event::SearchDone(SearchResult::Host(found)) => {
                 let (connection, mut reserver) = *found;
-                if self.active().len() >= self.config.count || !self.backoff.allows(clock::now(), connection.host.id) {
+                if self.active().len() >= self.config.count
+                    || !self.backoff.allows(clock::now(), connection.host.id)
+                    || self.refused.contains_key(&connection.host.id)
+                {
                     return_grant(&self.query, &mut reserver);
                 } else if let Err(error) = self.start(connection, reserver) {
                     self.shut_down(io_failure("start ssh")(error).into());
                 }
             }
-            Event::SearchDone(SearchResult::Unreachable(host, failure)) => {
-                self.backoff.record_host_failure(clock::now(), host, Duration::ZERO);
-                if self.started_on.is_empty() {
-                    self.count_failure(self.backoff.wave(), failure.into(), &[]);
-                }
+            Event::SearchDone(SearchResult::Failed(failure))
+                if self.refused.values().any(|known| *known == failure) =>
+            {
+                self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
             }
             Event::SearchDone(SearchResult::Failed(failure)) => self.shut_down(failure.into()),
             Event::Notice(serial, notice) => self.handle_notice(serial, &notice),
@@ -117,20 +132,19 @@ impl<'a> Pool<'a> {
         self.workers.iter().filter(|(_, worker)| worker.leaving.is_none()).map(|(serial, _)| *serial).collect()
     }
 
-    fn start(&mut self, Connection { host, grant, ssh }: Connection, mut reserver: Reserver) -> io::Result<()> {
+    fn start(&mut self, connection: Connection, mut reserver: Reserver) -> io::Result<()> {
         self.serial += 1;
         let (serial, query, events) = (self.serial, self.query.clone(), self.events.clone());
-        let (id, mut spec) = (format!("{}-{serial}", host.name), self.config.spec.clone());
-        spec.ticket = grant.and_then(|grant| Ticket::new(host.id, grant, self.config.gpus_by_uuid, &query.daemon));
-        spec.role =
-            Role::Worker { daemon: HostDaemon::new(host.id, &query.daemon), retire: self.config.retire.clone() };
-        spec.variables.extend([
+        let (id, host) = (format!("{}-{serial}", connection.host.name), connection.host.clone());
+        let role = Role::Worker { daemon: HostDaemon::new(host.id, &query.daemon), retire: self.config.retire.clone() };
+        let mut placed = self.config.plan.place(connection, role);
+        placed.spec.variables.extend([
             ("PEERMON_WORKER".into(), id.as_str().into()),
             ("PEERMON_WORKER_HOST".into(), host.name.as_str().into()),
             ("PEERMON_WORKER_ADDRESS".into(), host.address.to_string().into()),
         ]);
         let output = LabelledOutput::new(&host.name, self.config.json);
-        let job = RemoteJob::start(ssh, spec, output.streams(false))?;
+        let job = placed.start(output.streams(false))?;
         let worker = Worker { id, host, job: job.handle(), wave: self.backoff.wave(), joined_at: None, leaving: None };
         self.workers.insert(serial, worker);
         thread::spawn(move || {
@@ -142,9 +156,9 @@ impl<'a> Pool<'a> {
         Ok(())
     }
 
-    fn handle_notice(&mut self, serial: u64, handle_notice: &Notice) {
+    fn handle_notice(&mut self, serial: u64, notice: &Notice) {
         let Some(worker) = self.workers.get_mut(&serial) else { return };
-        match handle_notice {
+        match notice {
             Notice::Started if worker.leaving.is_none() => {
                 worker.joined_at = Some(clock::now());
                 self.started_on.insert(worker.host.id);
@@ -153,26 +167,12 @@ impl<'a> Pool<'a> {
             }
             Notice::Leaving(reason) => self.mark_leaving(serial, *reason),
             Notice::Overdue => {
-                let (host, job) = (worker.host.id, worker.job.clone());
-                if self.is_down(host) {
-                    job.report_host_down();
+                if self.monitor.check(worker.host.id, worker.joined_at.unwrap_or_else(clock::now)) != Liveness::Up {
+                    worker.job.report_host_down();
                 }
             }
-            _ => print_notice(handle_notice, &worker.host.name, &self.config.spec, self.console),
+            _ => print_notice(notice, &worker.host.name, &self.config.plan.spec, self.console),
         }
-    }
-
-    /// An unknown host is not down: the local daemon may have just restarted.
-    fn is_down(&mut self, host: NodeId) -> bool {
-        self.down_hosts_cache.take_if(|(_, fetched_at)| clock::now().since(*fetched_at) >= SILENCE_POLL_INTERVAL / 2);
-        let (down_hosts, _) = self.down_hosts_cache.get_or_insert_with(|| {
-            let hosts = connect(&self.query)
-                .and_then(|mut client| client.hosts().ok())
-                .into_iter()
-                .flat_map(|table| table.hosts);
-            (hosts.filter(|host| !host.state.is_available()).map(|host| host.id).collect(), clock::now())
-        });
-        down_hosts.contains(&host)
     }
 
     fn handle_worker_end(&mut self, serial: u64, outcome: Outcome, errors: &[String]) {
@@ -186,7 +186,7 @@ impl<'a> Pool<'a> {
         }
         match (outcome, worker.leaving) {
             (outcome @ Outcome::StreamFailed(_), _) => {
-                self.shut_down(JobStatus::from_outcome(outcome, &worker.host.name, &self.config.spec));
+                self.shut_down(JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec));
                 self.announce(&worker, WorkerChange::Left(WithdrawalReason::Shutdown));
             }
             (Outcome::HostDown, _) => self.handle_loss(&worker, LossReason::Down),
@@ -210,14 +210,26 @@ impl<'a> Pool<'a> {
                     }
                     _ => true,
                 };
-                let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.spec);
+                let start_failure = self.start_failures.classify(host, &outcome);
+                let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec);
                 match &status.failure {
                     Some(failure) => self.console.warn(&failure.message),
                     None => self.announce(&worker, WorkerChange::Lost(LossReason::Exited(status.code))),
                 }
                 self.backoff.record_host_failure(now, host, Duration::ZERO);
-                if !is_host_fault || self.started_on.is_empty() {
-                    self.count_failure(worker.wave, status, errors);
+                match start_failure {
+                    Some(StartFailure::Temporary) => {}
+                    Some(StartFailure::Refused) => {
+                        self.refused.extend(status.failure.clone().map(|failure| (host, failure)));
+                        let is_hopeless = self.started_on.is_empty() && self.workers.is_empty();
+                        if is_hopeless && self.refused.len() >= MAX_FAILED_LOGINS {
+                            self.shut_down(status);
+                        }
+                    }
+                    _ if !is_host_fault || self.started_on.is_empty() => {
+                        self.count_failure(worker.wave, status, errors)
+                    }
+                    _ => {}
                 }
             }
         }
@@ -228,7 +240,7 @@ impl<'a> Pool<'a> {
         self.backoff.record_host_failure(
             clock::now(),
             worker.host.id,
-            self.config.spec.lost_after + self.config.spec.grace,
+            self.config.plan.spec.lost_after + self.config.plan.spec.grace,
         );
         self.announce(worker, WorkerChange::Lost(loss));
     }

@@ -1,6 +1,6 @@
 //! Finds the host for the next worker. It has its own thread, because queueing for GPUs and probing block.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use crossbeam::channel::{Receiver, Sender};
@@ -24,12 +24,14 @@ pub(super) struct Demand {
     /// Includes the hosts of workers that are leaving.
     pub occupied: BTreeSet<NodeId>,
     pub backoff: Backoff,
+    /// The hosts that have refused the login, with the errors. They are not tried again.
+    pub refused: BTreeMap<NodeId, Failure>,
+    /// Whether the command has started on any host.
+    pub has_started: bool,
 }
 
 pub(super) enum SearchResult {
     Host(Box<(Connection, Reserver)>),
-    /// No sshd answered. This host was the best.
-    Unreachable(NodeId, Failure),
     NotNeeded,
     Failed(Failure),
 }
@@ -43,22 +45,18 @@ pub(super) fn serve(
     events: &Sender<Event>,
 ) {
     for () in requests {
-        let mut best = None;
         let result = launcher.connect_among(&mut reserver, |ranking| {
-            demand.lock().expect("a panic ends the process").filter_ranking(ranking)?;
-            best = ranking.eligible.first().map(|ranked| ranked.host.id);
-            Ok(())
+            demand.lock().expect("a panic ends the process").filter_ranking(ranking)
         });
         let next_reserver = reserver.successor();
-        let search_result = match (result, best) {
-            (Ok(mut connections), _) => {
+        let search_result = match result {
+            Ok(mut connections) => {
                 // `--min` applies only until the first worker starts.
                 launcher.query.min = None;
                 SearchResult::Host(Box::new((connections.remove(0), reserver)))
             }
-            (Err(failure), _) if failure.exit == Exit::Success => SearchResult::NotNeeded,
-            (Err(failure), Some(host)) if failure.exit == Exit::Network => SearchResult::Unreachable(host, failure),
-            (Err(failure), _) => SearchResult::Failed(failure),
+            Err(failure) if failure.exit == Exit::Success => SearchResult::NotNeeded,
+            Err(failure) => SearchResult::Failed(failure),
         };
         reserver = next_reserver;
         let _ = events.send(Event::SearchDone(search_result));
@@ -68,7 +66,7 @@ pub(super) fn serve(
 impl Demand {
     /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search.
     fn filter_ranking(&self, ranking: &mut Ranking<'_>) -> Result<(), Failure> {
-        let (Self { target, active, occupied, backoff }, now) = (self, clock::now());
+        let (Self { target, active, occupied, backoff, refused, has_started }, now) = (self, clock::now());
         if active >= target {
             return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
         }
@@ -78,6 +76,11 @@ impl Demand {
         if ranking.eligible.is_empty() && occupied.is_empty() {
             // The launcher explains why the hosts are excluded.
             return Ok(());
+        }
+        let refusal = ranking.eligible.iter().find_map(|ranked| refused.get(&ranked.host.id));
+        ranking.eligible.retain(|ranked| !refused.contains_key(&ranked.host.id));
+        if let Some(failure) = refusal.filter(|_| ranking.eligible.is_empty() && !has_started) {
+            return Err(failure.clone());
         }
         ranking.eligible.retain(|ranked| !occupied.contains(&ranked.host.id));
         let obstacle = if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };

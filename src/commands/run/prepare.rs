@@ -1,0 +1,117 @@
+//! Checks the arguments that `run` and `workers` share, and turns them into a job plan and a launcher.
+
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use nix::sys::resource::{Resource, getrlimit, rlim_t, setrlimit};
+
+use super::args::JobArgs;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
+use crate::config::values::WaitTime;
+use crate::launch::job::caller::environment::{self, CallerContext};
+use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::caller::status::io_failure;
+use crate::launch::job::frames::{self, JobSpec, Role};
+use crate::launch::launcher::Launcher;
+use crate::launch::ssh::command::Login;
+use crate::launch::ssh::options::SshOptions;
+use crate::model::parse::size;
+use crate::scheduler::placement::Policy;
+
+/// Three heartbeats.
+const MIN_LOST_AFTER: Duration = Duration::from_secs(3);
+
+/// Enough for 5,000 hosts.
+const OPEN_FILES_LIMIT: rlim_t = 16_384;
+
+/// Time beyond the grace period for a host to confirm a stop, and for ssh to exit.
+const SHUTDOWN_MARGIN: Duration = Duration::from_secs(10);
+
+/// What the jobs are for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Single,
+    Ranks(usize),
+    Workers,
+}
+
+/// Call this first, because it may execute the program again to hide the values of `--env`.
+pub(crate) fn prepare<'a>(
+    args: &JobArgs,
+    WaitTime(lost_after): WaitTime,
+    usage: Usage,
+    console: &'a Console,
+) -> Result<(JobPlan, Launcher<'a>), Failure> {
+    environment::hide_values(&args.env, args.command.len()).map_err(io_failure("hide the values of --env"))?;
+    if lost_after < MIN_LOST_AFTER {
+        return Err(Failure::new(Exit::Usage, format_args!("--lost-after must be at least {MIN_LOST_AFTER:?}"), ""));
+    }
+    check_misplaced_value(args)?;
+    let context = CallerContext::capture(&args.env, matches!(usage, Usage::Ranks(_))).map_err(|name| {
+        Failure::new(Exit::Usage, format!("--env: {name} is not set"), format!("export it, or use --env {name}=VALUE"))
+    })?;
+    let directory = environment::directory(args.chdir.as_deref()).map_err(io_failure("find the current directory"))?;
+    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let is_concurrent = !matches!(usage, Usage::Single | Usage::Ranks(1));
+    if is_concurrent {
+        // Each login needs three descriptors. If this fails, starting ssh reports the limit.
+        let _ = getrlimit(Resource::RLIMIT_NOFILE)
+            .and_then(|(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, soft.max(OPEN_FILES_LIMIT).min(hard), hard));
+    }
+    let spec = JobSpec {
+        command: args.command.clone(),
+        directory: directory.into(),
+        variables: Vec::new(),
+        ticket: None,
+        lost_after,
+        grace: args.grace.0,
+        nice: 0,
+        role: Role::Single,
+        version: frames::VERSION,
+        process: None,
+        terminal: None,
+        hide_reserved_gpus: None,
+    };
+    let plan = JobPlan {
+        spec,
+        context,
+        export: args.export.or(query.settings.files.ssh.export).unwrap_or_default(),
+        daemon: query.daemon.clone(),
+        gpus_by_uuid: args.gpu_uuid,
+        forwards: Vec::new(),
+        is_concurrent,
+        is_watched: console.is_terminal(),
+        announces_host: false,
+        has_explained_export: AtomicBool::new(false),
+        console: console.clone(),
+    };
+    let JobArgs { login, options, config, .. } = args.clone();
+    let login = Login::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
+    let mut launcher = Launcher::new(query, login, console);
+    launcher.verbose = args.verbose;
+    launcher.should_probe &= !args.no_probe;
+    Ok((plan, launcher))
+}
+
+/// The time from a signal until the command exits, whatever it is waiting for.
+pub(crate) fn exit_timeout(plan: &JobPlan) -> Duration {
+    plan.spec.grace.saturating_add(SHUTDOWN_MARGIN)
+}
+
+/// `--mem` and `--cpu` choose a ranking and take no value, so the number in `--mem 8G` would become the command.
+fn check_misplaced_value(args: &JobArgs) -> Result<(), Failure> {
+    let Some(value) = args.command.first().and_then(|word| word.to_str()).filter(|word| size::bytes(word).is_ok())
+    else {
+        return Ok(());
+    };
+    let is_count = value.parse::<u32>().is_ok();
+    let (flag, option) = match (args.choose.mem, args.choose.cpu) {
+        (_, true) if is_count || !args.choose.mem => ("--cpu (-c)", "--cores"),
+        (true, _) => ("--mem (-m)", "--mem-free"),
+        (false, _) => return Ok(()),
+    };
+    let message = format!("{flag} takes no value, so '{value}' would be the command");
+    Err(Failure::new(Exit::Usage, message, format_args!("did you mean '{option} {value}'?")))
+}

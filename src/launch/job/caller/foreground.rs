@@ -1,0 +1,163 @@
+//! Runs the job of `peermon run`: finds hosts, tries again until the command starts, and waits for its end.
+
+use std::io;
+use std::sync::Arc;
+
+use nix::sys::signal::Signal;
+
+use super::liveness::{HostMonitor, Liveness};
+use super::plan::{JobPlan, PlacedJob};
+use super::ranks;
+use super::remote::{Notice, Outcome, RemoteJob};
+use super::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailures};
+use super::signals::SignalRelay;
+use super::status::{JobStatus, describe_signal, io_failure, print_notice};
+use super::streams::Streams;
+use super::terminal;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::fold::fold;
+use crate::launch::job::frames::{JobEnd, Role};
+use crate::launch::launcher::Launcher;
+use crate::launch::reserve::Reserver;
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::model::HostView;
+use crate::os::clock;
+
+/// Whether the job is one command or several ranks.
+#[derive(Clone, Copy)]
+pub(crate) enum Shape {
+    Single,
+    Ranks { gpus_per_host: Option<usize> },
+}
+
+/// Returns the job's status, or an error if peermon itself fails.
+pub(crate) fn run(
+    plan: &JobPlan,
+    shape: Shape,
+    mut launcher: Launcher<'_>,
+    mut reserver: Reserver,
+    signals: &SignalRelay,
+) -> Result<JobStatus, Failure> {
+    let monitor = Arc::new(HostMonitor::new(launcher.query.clone()));
+    let (mut start_failures, mut failed_logins) = (StartFailures::default(), Vec::<Failure>::new());
+    loop {
+        let mut connections = match launcher.connect(&mut reserver) {
+            // No other host is eligible.
+            Err(failure) if failed_logins.contains(&failure) => {
+                return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
+            }
+            result => result?,
+        };
+        let names = fold(connections.iter().map(|connection| connection.host.name.as_str()));
+        signals.set_subject(Some(format!("the job on {names}")));
+        let result = match shape {
+            Shape::Single => {
+                run_single(&plan.place(connections.remove(0), Role::Single), &monitor, signals, &plan.console)
+            }
+            Shape::Ranks { gpus_per_host } => ranks::run(plan, connections, gpus_per_host, &monitor, signals),
+        };
+        signals.set_subject(None);
+        let (host, outcome) =
+            result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.abandon(&mut reserver))?;
+        let start_failure = start_failures.classify(host.id, &outcome);
+        let has_run = matches!(outcome, Outcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)));
+        let is_failed_login = matches!(outcome, Outcome::NotConnected { .. } | Outcome::LoginTimedOut);
+        let mut status = match outcome {
+            // With several hosts, the rank that failed first has been reported.
+            Outcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
+                killed_status(plan, &host, signal, signals.received())
+            }
+            outcome => JobStatus::from_outcome(outcome, &host.name, &plan.spec),
+        };
+        if let Some(signal) = signals.received().filter(|_| start_failure.is_some()) {
+            status = JobStatus::from(128 + signal as i32);
+        }
+        match (start_failure, status.failure.clone()) {
+            (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
+                launcher.postpone(host.id, failure, &mut reserver);
+                continue;
+            }
+            (Some(StartFailure::NoPeermon), Some(failure)) => launcher.exclude(host.id, failure),
+            (Some(_), Some(failure)) if is_failed_login && failed_logins.len() + 1 < MAX_FAILED_LOGINS => {
+                failed_logins.push(failure.clone());
+                launcher.exclude(host.id, failure);
+            }
+            _ => {
+                if reserver.host_count() > 1 || !has_run || signals.received().is_some() {
+                    launcher.abandon(&mut reserver);
+                }
+                return Ok(status);
+            }
+        }
+        launcher.return_grants(&mut reserver);
+    }
+}
+
+/// The status of a command that a signal has ended. The caller's own signal has been announced already.
+fn killed_status(plan: &JobPlan, host: &HostView, signal: i32, received: Option<Signal>) -> JobStatus {
+    let program = plan.spec.command[0].display();
+    let mut message = format!("{program} was killed by {} on {}", describe_signal(signal), host.name);
+    if let Some(received) = received.filter(|_| signal == Signal::SIGKILL as i32) {
+        message += &format!(", because it was still running {:?} after {received} (--grace)", plan.spec.grace);
+    }
+    let is_announced = received.is_some_and(|received| received as i32 == signal);
+    JobStatus {
+        code: signal.saturating_add(128),
+        failure: (!is_announced).then(|| Failure::new(Exit::Failed, message, "")),
+    }
+}
+
+fn run_single(
+    placed: &PlacedJob,
+    monitor: &HostMonitor,
+    signals: &SignalRelay,
+    console: &Console,
+) -> io::Result<(HostView, Outcome)> {
+    let job = placed.start(Streams::inherited())?;
+    let handle = job.handle();
+    signals.forward_to(move |signal| handle.stop(signal));
+    let outcome = wait(job, placed, monitor, console, |_| {});
+    terminal::restore();
+    Ok((placed.host.clone(), outcome))
+}
+
+/// Waits for the end of a job and prints its notices. `on_ready` gets the port that a rank offers.
+pub(super) fn wait(
+    job: RemoteJob,
+    PlacedJob { host, spec, .. }: &PlacedJob,
+    monitor: &HostMonitor,
+    console: &Console,
+    on_ready: impl Fn(Option<u16>),
+) -> Outcome {
+    let (handle, chosen_at) = (job.handle(), clock::now());
+    let (mut has_started, mut has_warned, mut was_raw) = (false, false, false);
+    job.wait(|notice| match notice {
+        Notice::Ready(port) => on_ready(port),
+        Notice::Started => has_started = true,
+        Notice::Overdue => match monitor.check(host.id, chosen_at) {
+            Liveness::Up => has_warned = false,
+            // The host may only be cut off, and then a running job survives.
+            Liveness::Down if has_started && !std::mem::replace(&mut has_warned, true) => {
+                terminal::outside_raw_mode(|| {
+                    console.warn(format_args!(
+                        "{} is down or cut off; the job will be given up after {:?} without contact",
+                        host.name, spec.lost_after
+                    ));
+                });
+            }
+            Liveness::Down => {}
+            Liveness::Rebooted => handle.report_reboot(),
+        },
+        // Ctrl-C must work locally while the host cannot receive it.
+        Notice::Silent => {
+            was_raw = terminal::restore();
+            print_notice(&notice, &host.name, spec, console);
+        }
+        Notice::Recovered if was_raw => {
+            print_notice(&notice, &host.name, spec, console);
+            terminal::enter_raw_mode();
+        }
+        notice => terminal::outside_raw_mode(|| print_notice(&notice, &host.name, spec, console)),
+    })
+}

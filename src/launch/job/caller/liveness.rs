@@ -1,0 +1,47 @@
+//! What gossip reports about the host of a job whose connection has gone silent.
+
+use std::sync::Mutex;
+
+use super::remote::SILENCE_POLL_INTERVAL;
+use crate::cli::host_query::HostQuery;
+use crate::client::Client;
+use crate::model::{HostView, NodeId, Timestamp};
+use crate::os::clock;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Liveness {
+    /// Up, or unknown: the local daemon may have just restarted.
+    Up,
+    /// Down or cut off; gossip cannot tell which.
+    Down,
+    Rebooted,
+}
+
+/// Asks the local daemon on behalf of all of a command's jobs.
+pub(crate) struct HostMonitor {
+    query: HostQuery,
+    cache: Mutex<Option<(Vec<HostView>, Timestamp)>>,
+}
+
+impl HostMonitor {
+    pub fn new(query: HostQuery) -> Self {
+        Self { query, cache: Mutex::new(None) }
+    }
+
+    /// The state of a host that was chosen at `chosen_at`.
+    pub fn check(&self, host: NodeId, chosen_at: Timestamp) -> Liveness {
+        let mut cache = self.cache.lock().expect("a panic ends the process");
+        cache.take_if(|(_, fetched_at)| clock::now().since(*fetched_at) >= SILENCE_POLL_INTERVAL / 2);
+        let (hosts, fetched_at) = cache.get_or_insert_with(|| {
+            let client = Client::connect(&self.query.daemon, &self.query.settings.environment);
+            (client.and_then(|mut client| client.hosts()).map(|table| table.hosts).unwrap_or_default(), clock::now())
+        });
+        // Uptimes are rounded down and travel with a delay.
+        let job_seconds = fetched_at.since(chosen_at).as_secs().saturating_sub(2);
+        match hosts.iter().find(|view| view.id == host) {
+            Some(view) if !view.state.is_available() => Liveness::Down,
+            Some(view) if view.uptime_seconds.is_some_and(|uptime| uptime < job_seconds) => Liveness::Rebooted,
+            _ => Liveness::Up,
+        }
+    }
+}

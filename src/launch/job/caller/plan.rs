@@ -1,0 +1,131 @@
+//! Turns the user's request into a job for one host.
+
+use std::ffi::OsString;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use nix::unistd::{Uid, User};
+
+use super::environment::{CallerContext, Inheritance};
+use super::remote::{JobHandle, RemoteJob};
+use super::streams::Streams;
+use super::terminal;
+use super::transport::Transport;
+use crate::cli::console::Console;
+use crate::client::DaemonSelector;
+use crate::config::export::Export;
+use crate::facts::Gpus;
+use crate::launch::gpu_env::Devices;
+use crate::launch::job::find_daemon::HostDaemon;
+use crate::launch::job::frames::{JobSpec, Role};
+use crate::launch::job::ticket::Ticket;
+use crate::launch::launcher::Connection;
+use crate::model::HostView;
+
+/// What a command's jobs have in common.
+pub(crate) struct JobPlan {
+    /// The parts of the job that do not depend on its host.
+    pub spec: JobSpec,
+    pub context: CallerContext,
+    pub export: Export,
+    pub daemon: DaemonSelector,
+    pub gpus_by_uuid: bool,
+    /// The values of `-L`. With several hosts, they apply to the first.
+    pub forwards: Vec<OsString>,
+    /// Whether several logins run at once, so that their prompts would compete for the terminal.
+    pub is_concurrent: bool,
+    /// Whether the job's output goes to a terminal.
+    pub is_watched: bool,
+    /// Whether to name the host when the command has started.
+    pub announces_host: bool,
+    /// Whether the user has been told that a job gets only the minimal environment.
+    pub has_explained_export: AtomicBool,
+    pub console: Console,
+}
+
+/// A job and the host chosen for it.
+pub(crate) struct PlacedJob {
+    pub host: HostView,
+    pub spec: JobSpec,
+    transport: Transport,
+    announcement: Option<String>,
+    console: Console,
+}
+
+impl JobPlan {
+    pub fn place(&self, Connection { host, grant, ssh, is_name_trusted }: Connection, role: Role) -> PlacedJob {
+        let forwards = if matches!(role, Role::Rank { is_first: false, .. }) { &[] } else { &self.forwards[..] };
+        let transport = Transport::new(ssh, forwards, self.is_concurrent);
+        let inheritance = self.inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
+        let mut variables = self.context.variables(inheritance);
+        if self.is_watched && self.spec.terminal.is_none() {
+            // Python would buffer its output, because it sees a pipe.
+            variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
+        }
+        let ticket = grant.and_then(|grant| Ticket::new(host.id, grant, self.gpus_by_uuid, &self.daemon));
+        let devices = grant.and_then(|grant| Devices::new(&host, grant.devices, false));
+        let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
+        let has_gpus = Gpus::all_slots(&host).is_some_and(|gpus| !gpus.list.is_empty());
+        let hides_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
+        let spec = JobSpec {
+            variables,
+            ticket,
+            role,
+            process: (inheritance == Inheritance::All).then_some(self.context.process),
+            hide_reserved_gpus: hides_gpus.then(|| HostDaemon::new(host.id, &self.daemon)),
+            ..self.spec.clone()
+        };
+        let announcement = self.announces_host.then(|| format!("running on {}{devices}", host.name));
+        PlacedJob { host, spec, transport, announcement, console: self.console.clone() }
+    }
+
+    /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
+    fn inheritance(&self, host: &HostView, is_name_trusted: bool, user: Option<&str>, role: &Role) -> Inheritance {
+        let is_own_account =
+            |user: &&str| User::from_uid(Uid::current()).ok().flatten().is_some_and(|own| own.name == *user);
+        let reason = match (self.export, user.filter(|user| !is_own_account(user))) {
+            (Export::All, _) => return Inheritance::All,
+            (Export::Minimal, _) => return Inheritance::Minimal,
+            (Export::Auto, Some(user)) => format!("the login is to another account ({user})"),
+            (Export::Auto, None) if !is_name_trusted => format!("the name {} does not resolve to that host", host.name),
+            (Export::Auto, None) if matches!(role, Role::Worker { .. }) => return Inheritance::SearchPaths,
+            (Export::Auto, None) => return Inheritance::All,
+        };
+        if !self.has_explained_export.swap(true, Ordering::Relaxed) {
+            self.console.info(format_args!(
+                "passing only a minimal environment, because {reason}; use --export all to pass everything"
+            ));
+        }
+        Inheritance::Minimal
+    }
+}
+
+impl PlacedJob {
+    /// Starts the login.
+    pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
+        let (host, console, announcement) = (self.host.name.clone(), self.console.clone(), self.announcement.clone());
+        let has_terminal = self.spec.terminal.is_some();
+        let needs_version_2 = [
+            (has_terminal, "allocate a terminal"),
+            (self.spec.process.is_some(), "apply your umask and limits"),
+            (self.spec.hide_reserved_gpus.is_some(), "hide reserved GPUs"),
+        ];
+        let on_start = move |version, job: JobHandle| {
+            let unsupported: Vec<_> =
+                needs_version_2.iter().filter(|(is_used, _)| *is_used).map(|(_, text)| *text).collect();
+            if version < 2 && !unsupported.is_empty() {
+                console.warn(format_args!("{host} has an older peermon, which cannot {}", unsupported.join(" or ")));
+            }
+            announcement.inspect(|text| console.info(text));
+            if version >= 2 && has_terminal {
+                // The window may have changed while the job waited.
+                job.resize(terminal::size());
+                if let Err(error) = terminal::watch_size(move |size| job.resize(size)) {
+                    console.warn(format_args!("cannot follow the window size: {error}"));
+                }
+                terminal::enter_raw_mode();
+            }
+        };
+        RemoteJob::start(&self.transport, self.spec.clone(), streams, on_start)
+    }
+}

@@ -1,0 +1,58 @@
+//! Decides what to do about a job that did not start. A command that may have started is never tried again.
+
+use std::collections::BTreeMap;
+
+use super::remote::Outcome;
+use crate::launch::job::frames::JobEnd;
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::ssh::login_error::LoginError;
+use crate::model::NodeId;
+
+/// Logins that may fail before a command gives up. A wrong password must not be tried on every host.
+pub(crate) const MAX_FAILED_LOGINS: usize = 3;
+
+/// How often a host may close the connection without a reason before that counts as a refusal.
+const MAX_UNEXPLAINED_CLOSES: u32 = 2;
+
+/// Why a job is known not to have started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StartFailure {
+    /// A network failure or a daemon outage. The same host may work later.
+    Temporary,
+    /// The login was refused. Repeating it there could get the caller's host banned.
+    Refused,
+    /// The login hung.
+    Hung,
+    /// The host has no suitable peermon.
+    NoPeermon,
+}
+
+/// Classifies the outcomes of one command's jobs.
+#[derive(Default)]
+pub(crate) struct StartFailures {
+    unexplained_closes: BTreeMap<NodeId, u32>,
+}
+
+impl StartFailures {
+    /// Returns `None` if the outcome is final.
+    pub fn classify(&mut self, host: NodeId, outcome: &Outcome) -> Option<StartFailure> {
+        match outcome {
+            Outcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => Some(match error {
+                LoginError::Network(_) => StartFailure::Temporary,
+                LoginError::Closed => {
+                    let count = self.unexplained_closes.entry(host).or_default();
+                    *count += 1;
+                    if *count <= MAX_UNEXPLAINED_CLOSES { StartFailure::Temporary } else { StartFailure::Refused }
+                }
+                _ => StartFailure::Refused,
+            }),
+            Outcome::Interrupted | Outcome::Ended(JobEnd::NotReserved(_)) => Some(StartFailure::Temporary),
+            Outcome::LoginTimedOut => Some(StartFailure::Hung),
+            Outcome::NoSupervisor => Some(StartFailure::NoPeermon),
+            _ => {
+                self.unexplained_closes.remove(&host);
+                None
+            }
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The supervisor's end of the job channel, and the events that its threads deliver to the main loop.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use crossbeam::channel::{Receiver, Sender};
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+use serde_bytes::ByteBuf;
+
+use crate::launch::job::frames::{
+    self, ControlMessage, HEARTBEAT_INTERVAL, INPUT_WINDOW, JobEnd, Report, WindowSize, WithdrawalReason,
+};
+
+/// The number of threads that are waiting for the caller to accept output.
+static BLOCKED_RELAYS: AtomicUsize = AtomicUsize::new(0);
+
+pub(super) enum Event {
+    Contact,
+    Disconnected,
+    /// The caller asks to stop the job.
+    Stop(Signal),
+    /// The supervisor itself has received this signal.
+    Signal(Signal),
+    Start(u16),
+    Resize(WindowSize),
+    Withdraw(WithdrawalReason),
+    OutputClosed,
+    ChildEnded(Pid, JobEnd),
+    Reported,
+}
+
+/// Runs `task` on a thread and delivers its result.
+pub(super) fn spawn(events: &Sender<Event>, task: impl FnOnce(&Sender<Event>) -> Event + Send + 'static) {
+    let events = events.clone();
+    thread::spawn(move || events.send(task(&events)));
+}
+
+pub(super) fn send(report: &Report) -> io::Result<()> {
+    frames::write(io::stdout().lock(), report)
+}
+
+pub(super) fn warn(warning: &str) {
+    let _ = send(&Report::Warning(warning.to_owned()));
+}
+
+pub(super) fn send_heartbeats() {
+    while send(&Report::Heartbeat).is_ok() {
+        thread::sleep(HEARTBEAT_INTERVAL);
+    }
+}
+
+/// Sends one of the job's output streams to the caller.
+pub(super) fn relay(mut output: impl Read, to_report: fn(ByteBuf) -> Report) -> Event {
+    while let Ok(Some(bytes)) = frames::read_chunk(&mut output) {
+        BLOCKED_RELAYS.fetch_add(1, Ordering::Relaxed);
+        // Keep reading if the caller is gone, so that the job can still print while it shuts down.
+        let _ = send(&to_report(bytes));
+        BLOCKED_RELAYS.fetch_sub(1, Ordering::Relaxed);
+    }
+    Event::OutputClosed
+}
+
+/// Whether output is waiting for the caller to accept it.
+pub(super) fn is_output_blocked() -> bool {
+    BLOCKED_RELAYS.load(Ordering::Relaxed) > 0
+}
+
+/// Passes the caller's input to the job. A chunk of `None` ends it.
+pub(super) fn write_input(mut stdin: File, chunks: &Receiver<Option<ByteBuf>>) -> io::Result<()> {
+    (0..INPUT_WINDOW).try_for_each(|_| send(&Report::WantInput))?;
+    // If the connection breaks, stdin stays open: the job must not take truncated input for complete.
+    loop {
+        match chunks.recv() {
+            Ok(Some(bytes)) => stdin.write_all(&bytes).and_then(|()| send(&Report::WantInput))?,
+            Ok(None) => return Ok(()),
+            Err(_) => thread::park(),
+        }
+    }
+}
+
+pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Sender<Event>) -> Event {
+    while let Ok(message) = frames::read(io::stdin().lock()) {
+        let _ = events.send(Event::Contact);
+        match message {
+            ControlMessage::Heartbeat => {}
+            ControlMessage::Input(bytes) => drop(input.send(Some(bytes))),
+            ControlMessage::EndOfInput => drop(input.send(None)),
+            ControlMessage::Start(port) => drop(events.send(Event::Start(port))),
+            ControlMessage::Resize(size) => drop(events.send(Event::Resize(size))),
+            ControlMessage::Retire => drop(events.send(Event::Withdraw(WithdrawalReason::Scaled))),
+            ControlMessage::Stop(signal_number) => {
+                drop(events.send(Event::Stop(Signal::try_from(signal_number).unwrap_or(Signal::SIGTERM))));
+            }
+        }
+    }
+    Event::Disconnected
+}

@@ -1,0 +1,109 @@
+//! Finds and signals the processes of a supervised job.
+//!
+//! The supervisor is a subreaper, so a process remains its descendant even if it calls `setsid` and its parent exits.
+
+use std::collections::BTreeMap;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::{fs, io};
+
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
+use procfs::process::Stat;
+use rustix::io::Errno;
+use rustix::process::WaitOptions;
+
+use super::processes::{has_variable, running_processes};
+use crate::launch::job::frames::JobEnd;
+use crate::os::process::background::BACKGROUND_VAR;
+
+/// Which of the job's processes to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Those that have the job's standard output or error open.
+    OutputWriters,
+}
+
+pub(super) struct Descendants {
+    /// The job's first process, which leads a process group.
+    group: Pid,
+    /// The job's output streams, as `/proc/PID/fd` shows them.
+    outputs: Vec<PathBuf>,
+    /// Kills the process group if the supervisor dies.
+    guard: Child,
+}
+
+impl Descendants {
+    pub fn new(group: Pid, outputs: Vec<PathBuf>) -> io::Result<Self> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &format!("read -r _; kill -s KILL -- -{group}")]).process_group(0);
+        let guard = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        Ok(Self { group, outputs, guard: guard.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))? })
+    }
+
+    /// The running processes in `scope`.
+    pub fn list(&self, scope: Scope) -> Vec<Stat> {
+        let mut children: BTreeMap<i32, Vec<Stat>> = BTreeMap::new();
+        for stat in running_processes() {
+            children.entry(stat.ppid).or_default().push(stat);
+        }
+        let (marker, guard) = (format!("{BACKGROUND_VAR}=1"), self.guard.id().cast_signed());
+        let (mut found, mut parents) = (Vec::new(), vec![Pid::this().as_raw()]);
+        while let Some(parent) = parents.pop() {
+            for stat in children.remove(&parent).unwrap_or_default() {
+                if stat.pid != guard && !has_variable(stat.pid, &marker) {
+                    parents.push(stat.pid);
+                    found.push(stat);
+                }
+            }
+        }
+        found.retain(|stat| scope == Scope::All || self.has_output_open(stat.pid));
+        found
+    }
+
+    /// Whether a process in `scope` is left. One pass can miss a process whose parent exits while the pass runs.
+    pub fn is_running(&self, scope: Scope) -> bool {
+        !self.list(scope).is_empty() || !self.list(scope).is_empty()
+    }
+
+    /// Errors are ignored, because any process may already have ended.
+    pub fn signal(&self, scope: Scope, signal: Signal) {
+        let mut targets = self.list(scope);
+        // Unlike a list of processes, this cannot miss a child that is being forked.
+        if scope == Scope::All && killpg(self.group, signal).is_ok() {
+            targets.retain(|stat| stat.pgrp != self.group.as_raw());
+        }
+        for stat in targets {
+            let _ = kill(Pid::from_raw(stat.pid), signal);
+        }
+    }
+
+    /// Lets the remaining processes outlive the supervisor.
+    pub fn dismiss_guard(&mut self) {
+        let _ = self.guard.kill().and_then(|()| self.guard.wait());
+    }
+
+    fn has_output_open(&self, pid: i32) -> bool {
+        let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        // A terminal is also the standard input of processes whose output goes elsewhere.
+        let mut targets = files.filter(|file| file.file_name() != "0").flat_map(|file| fs::read_link(file.path()));
+        targets.any(|target| self.outputs.contains(&target))
+    }
+}
+
+/// Waits for any child, including adopted ones. Returns `None` if there is none.
+pub(super) fn reap_child() -> Option<(Pid, JobEnd)> {
+    loop {
+        match rustix::process::wait(WaitOptions::empty()) {
+            Err(Errno::INTR) | Ok(None) => {}
+            Err(_) => return None,
+            Ok(Some((pid, status))) => {
+                let signalled = JobEnd::Signalled(status.terminating_signal().unwrap_or(0));
+                let end = status.exit_status().map_or(signalled, JobEnd::Exited);
+                return Some((Pid::from_raw(pid.as_raw_nonzero().get()), end));
+            }
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Everything that the supervisor does before the job's command is running.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use std::{env, io};
+
+use crossbeam::channel::{Receiver, Sender};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::signal::Signal;
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{Pid, getsid};
+
+use super::channel::{Event, send, spawn, warn};
+use super::holder::JobKind;
+use super::host_watch::HostWatch;
+use super::takeover::{TakeoverError, take_over};
+use super::terminal;
+use crate::launch::gpu_env::{self, SELECTOR_VARS};
+use crate::launch::job::find_daemon::HostDaemon;
+use crate::launch::job::frames::{JobEnd, JobSpec, ProcessSettings, Report, Role};
+use crate::launch::job::rendezvous;
+use crate::os::process::background::JOB_VAR;
+use crate::os::{clock, entropy};
+
+/// A job whose command has started.
+pub(super) struct StartedJob {
+    pub pid: Pid,
+    /// The variables that the job has in addition to the supervisor's.
+    pub variables: Vec<(OsString, OsString)>,
+    pub streams: Streams,
+}
+
+/// The supervisor's ends of the job's standard streams. With a terminal, they are its master, and `errors` is `None`.
+pub(super) struct Streams {
+    pub input: File,
+    pub output: File,
+    pub errors: Option<File>,
+    /// The job's ends of its output streams, as `/proc/PID/fd` shows them.
+    pub output_names: Vec<PathBuf>,
+}
+
+/// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
+pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Event>) -> Result<StartedJob, JobEnd> {
+    let mut command = build_command(spec)?;
+    select_gpus(spec, &mut command, events)?;
+    env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
+    if spec.nice != 0 && getsid(None) == Ok(Pid::this()) {
+        // On kernels with autogroups, a process's nice value counts only within its session.
+        let _ = fs::write("/proc/self/autogroup", spec.nice.to_string());
+    }
+    let streams = connect_streams(spec, &mut command).map_err(setup_failure("create the job's streams"))?;
+    await_start(spec, &mut command, sender, events)?;
+    // The holder has left by now, so only the job's processes are adopted.
+    nix::sys::prctl::set_child_subreaper(true).map_err(setup_failure("become a subreaper"))?;
+    if let Some(settings) = spec.process {
+        apply_process_settings(settings).map_err(setup_failure("set the resource limits"))?;
+    }
+    let child = command.spawn().map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => JobEnd::NotFound,
+        _ => JobEnd::NotExecutable(error.to_string()),
+    })?;
+    // The job's limit may be too low for the supervisor.
+    let _ = set_soft_limit(Resource::RLIMIT_NOFILE, u64::MAX);
+    let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
+    Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams })
+}
+
+fn setup_failure<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEnd {
+    move |error| JobEnd::SetupFailed(format!("cannot {action}: {error}"))
+}
+
+fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
+    let variable = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
+    let function = format!("BASH_FUNC_{}%%", spec.command.first().ok_or(JobEnd::NotFound)?.display());
+    let wrapper: &[&str] = if variable(function.as_ref()).is_some() { &["bash", "-c", r#""$0" "$@""#] } else { &[] };
+    let mut words = wrapper.iter().map(OsStr::new).chain(spec.command.iter().map(OsString::as_os_str));
+    let mut command = if spec.terminal.is_some() {
+        terminal::session_command()
+    } else {
+        let mut command = Command::new(words.next().ok_or(JobEnd::NotFound)?);
+        command.process_group(0);
+        command
+    };
+    if spec.ticket.is_some() {
+        // A selector from the login shell's startup files would apply on top of the reservation.
+        for name in SELECTOR_VARS {
+            command.env_remove(name);
+        }
+    }
+    command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
+    command.env(JOB_VAR, entropy::random_u64().to_string());
+    if let Some(missing) =
+        variable("TMPDIR".as_ref()).map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
+    {
+        warn(&format!("TMPDIR {} does not exist; using /tmp", missing.display()));
+        command.env("TMPDIR", "/tmp");
+    }
+    Ok(command)
+}
+
+/// Takes over the job's reservation, or hides those of other jobs.
+fn select_gpus(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> Result<(), JobEnd> {
+    if let Some(daemon) = &spec.hide_reserved_gpus
+        && let Err(error) = hide_reserved_gpus(daemon, command)
+    {
+        warn(&format!("cannot hide the GPUs that other jobs have reserved: {error}"));
+    }
+    let Some(ticket) = &spec.ticket else { return Ok(()) };
+    let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
+    let mut interruption = None;
+    let result = take_over(ticket, kind, command, warn, |delay| {
+        interruption = pause(events, delay).err();
+        interruption.is_none()
+    });
+    result.map_err(|error| match interruption {
+        Some(end) => end,
+        None if spec.version >= 2 && (error.is_temporary() || matches!(error, TakeoverError::Expired)) => {
+            JobEnd::NotReserved(error.to_string())
+        }
+        None => JobEnd::SetupFailed(error.to_string()),
+    })
+}
+
+fn hide_reserved_gpus(daemon: &HostDaemon, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
+    let (variables, is_any_visible) = gpu_env::hide_reserved(&daemon.find()?.1)?;
+    command.envs(variables);
+    if !is_any_visible {
+        warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");
+    }
+    Ok(())
+}
+
+fn connect_streams(spec: &JobSpec, command: &mut Command) -> io::Result<Streams> {
+    let name = |stream: &OwnedFd| fs::read_link(format!("/proc/self/fd/{}", stream.as_raw_fd()));
+    if let Some(terminal) = spec.terminal {
+        let (master, slave) = terminal::open(terminal)?;
+        let output_names = vec![name(&slave)?];
+        command.stdin(slave.try_clone()?).stdout(slave.try_clone()?).stderr(slave);
+        return Ok(Streams { input: master.try_clone()?, output: master, errors: None, output_names });
+    }
+    let pipe = || io::pipe().map(|(reader, writer)| (OwnedFd::from(reader), OwnedFd::from(writer)));
+    let ((stdin, input), (output, stdout), (errors, stderr)) = (pipe()?, pipe()?, pipe()?);
+    let output_names = vec![name(&stdout)?, name(&stderr)?];
+    command.stdin(stdin).stdout(stdout).stderr(stderr);
+    Ok(Streams { input: input.into(), output: output.into(), errors: Some(errors.into()), output_names })
+}
+
+/// Completes the preparations for the job's role, and waits for the caller's permission. Until it has given that, the
+/// caller knows that it can safely try again elsewhere.
+fn await_start(
+    spec: &JobSpec,
+    command: &mut Command,
+    sender: &Sender<Event>,
+    events: &Receiver<Event>,
+) -> Result<(), JobEnd> {
+    let request_permission = |port| {
+        let _ = send(&Report::Ready(port));
+        loop {
+            let event = events.recv_timeout(spec.lost_after).unwrap_or(Event::Disconnected);
+            if let Event::Start(port) = event {
+                return Ok(port);
+            }
+            check_interruption(&event)?;
+        }
+    };
+    let confirm = || if spec.version >= 2 { request_permission(None).map(drop) } else { Ok(()) };
+    match &spec.role {
+        Role::Single => {
+            if let Err(error) = rendezvous::set_default_port(command) {
+                warn(&format!("MASTER_PORT is not set, because no port is free: {error}"));
+            }
+            confirm()?;
+        }
+        Role::Rank { address, is_first } => {
+            rendezvous::set_interface(command, *address, warn);
+            let reserved = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
+            let reserved = reserved.map_err(setup_failure("find a free port"))?;
+            rendezvous::set_port(command, request_permission(reserved.as_ref().map(|(_listener, port)| *port))?);
+        }
+        Role::Worker { daemon, .. } => {
+            let watch = HostWatch::new(daemon.clone()).map_err(|error| JobEnd::SetupFailed(error.to_string()))?;
+            if let Some(reason) = watch.withdrawal_reason() {
+                return Err(JobEnd::Declined(reason));
+            }
+            confirm()?;
+            spawn(sender, move |_| Event::Withdraw(watch.wait()));
+        }
+    }
+    pause(events, Duration::ZERO)
+}
+
+/// Sleeps, and fails if the job must not start any more.
+fn pause(events: &Receiver<Event>, duration: Duration) -> Result<(), JobEnd> {
+    let deadline = clock::now().after(duration);
+    while let Ok(event) = events.recv_timeout(deadline.since(clock::now())) {
+        check_interruption(&event)?;
+    }
+    Ok(())
+}
+
+fn check_interruption(event: &Event) -> Result<(), JobEnd> {
+    match event {
+        Event::Stop(signal) => Err(JobEnd::Signalled(*signal as i32)),
+        Event::Signal(_) => Err(JobEnd::Signalled(Signal::SIGTERM as i32)),
+        Event::Withdraw(reason) => Err(JobEnd::Declined(*reason)),
+        Event::Disconnected => Err(JobEnd::SetupFailed("lost contact before the job started".to_owned())),
+        _ => Ok(()),
+    }
+}
+
+/// Changes this process, so that the job inherits the settings.
+fn apply_process_settings(settings: ProcessSettings) -> nix::Result<()> {
+    umask(Mode::from_bits_truncate(settings.umask));
+    set_soft_limit(Resource::RLIMIT_STACK, settings.stack)?;
+    set_soft_limit(Resource::RLIMIT_CORE, settings.core)?;
+    set_soft_limit(Resource::RLIMIT_NOFILE, settings.open_files)
+}
+
+fn set_soft_limit(resource: Resource, limit: u64) -> nix::Result<()> {
+    let (_, hard) = getrlimit(resource)?;
+    setrlimit(resource, limit.min(hard), hard)
+}

@@ -1,0 +1,34 @@
+//! Keeps peermon's own background processes out of the job that happens to start them.
+//!
+//! A daemon that is started from a job's shell must neither keep the job's GPUs reserved nor end with the job.
+
+use std::os::fd::RawFd;
+use std::process::Command;
+
+use procfs::process::{FDTarget, Process};
+
+/// Set in every job. Its value identifies the job.
+pub const JOB_VAR: &str = "PEERMON_JOB";
+
+/// Set in a job that has a reservation. Its value is the request number.
+pub const RESERVATION_VAR: &str = "PEERMON_RESERVATION";
+
+/// Set to 1 in a background process. Neither it nor its descendants belong to a job.
+pub const BACKGROUND_VAR: &str = "PEERMON_BACKGROUND";
+
+/// A job inherits its holder's pipe at or above this number, out of the way of shell redirections.
+pub const MIN_HOLDER_FD: RawFd = 100;
+
+/// Marks `command` as a background process. That process should call [`close_holder_pipes`].
+pub fn exclude_from_jobs(command: &mut Command) -> &mut Command {
+    command.env_remove(JOB_VAR).env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1")
+}
+
+/// Closes the holder pipes that this process has inherited. Call it at startup, before opening many files.
+pub fn close_holder_pipes() {
+    let open = Process::myself().and_then(|process| process.fd()).into_iter().flatten().flatten();
+    let pipes = open.filter(|file| file.fd >= MIN_HOLDER_FD && matches!(file.target, FDTarget::Pipe(_)));
+    for descriptor in pipes.map(|file| file.fd).collect::<Vec<_>>() {
+        let _ = nix::unistd::close(descriptor);
+    }
+}

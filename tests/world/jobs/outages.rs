@@ -1,0 +1,152 @@
+//! Failures of ssh, the network and the daemons before a job has started.
+
+use super::lab::{run, run_on_network};
+
+/// `sweep_during COMMAND...` runs the command while GPU jobs start and wait, and checks that each job ran exactly once.
+const SWEEP_SCRIPT: &str = r#"
+sweep_during() {
+    : >runs
+    parallel --will-cite -j8 peermon run --gpu 1 -- ./train 0.2 --seed {} ::: {1..16} 2>/tmp/lab/sweep.log &
+    local sweep=$!
+    eventually test -s runs
+    "$@"
+    wait $sweep
+    same "$(cut -d' ' -f4 runs | sort -n)" "$(seq 16)"
+    same "$(<collisions)" ''
+}
+"#;
+
+#[test]
+fn sweep_survives_sshd_outage() {
+    run(&format!(
+        "start_lab 1 1{SWEEP_SCRIPT}{}",
+        r#"
+outage() {
+    stop_sshd 3
+    stop_sshd 4
+    peermon run -- touch plain 2>plain.log &
+    peermon run -n 2 -- sh -c 'touch rank$PEERMON_RANK' &
+    peermon workers -n 1 --nice 0 -- sh -c 'touch worker; sleep 300' &
+    exits 125 'ssh connections' peermon run --no-wait -- true
+    exits 125 'timed out after 2s' peermon run --wait 2 -- true
+    sleep 8
+    start_sshd 3
+    start_sshd 4
+}
+sweep_during outage
+for file in plain rank0 rank1 worker; do eventually test -e $file; done
+grep -q 'waiting: .*ssh connections' plain.log
+"#
+    ));
+}
+
+#[test]
+fn sweep_survives_packet_loss() {
+    run_on_network(&format!(
+        "start_network 2{SWEEP_SCRIPT}{}",
+        r#"
+lose_packets() {
+    on 3 nft 'add table inet lab; add chain inet lab in { type filter hook input priority 0; }'
+    on 3 nft 'add rule inet lab in iifname eth3 numgen random mod 100 < 30 drop'
+    sleep 20
+    on 3 nft delete table inet lab
+}
+sweep_during lose_packets
+"#
+    ));
+}
+
+#[test]
+fn sweep_survives_hung_local_daemon() {
+    run(&format!(
+        "start_lab 2{SWEEP_SCRIPT}{}",
+        r#"
+hang() {
+    kill -STOP "$(</tmp/lab/1/pid)"
+    sleep 20
+    kill -CONT "$(</tmp/lab/1/pid)"
+}
+sweep_during hang
+"#
+    ));
+}
+
+#[test]
+fn job_queues_again_if_the_targets_daemon_is_down() {
+    run(r#"
+start_lab 1
+echo 'rm ~/.bashrc; kill -9 $(cat /tmp/lab/3/pid)' >~/.bashrc
+peermon run --gpu 1 -- sh -c 'echo once >>runs' 2>errors &
+job=$!
+eventually grep -q 'cannot hold the GPU reservation' errors
+start_daemon 3
+wait $job
+same "$(<runs)" once
+"#);
+}
+
+#[test]
+fn dropped_login_is_repeated_but_a_started_command_is_not() {
+    run(r#"
+start_lab 1
+echo 'rm ~/.bashrc; kill -9 $PPID; exit' >~/.bashrc
+exits 0 'trying again' peermon run --gpu 1 -- sh -c 'echo once >>runs'
+same "$(<runs)" once
+exits 255 'closed before the job ended' peermon run --gpu 1 -- sh -c 'echo started >>runs; kill -9 $PPID'
+same "$(<runs)" $'once\nstarted'
+"#);
+}
+
+#[test]
+fn job_keeps_its_queue_position_during_an_outage() {
+    run(r#"
+start_lab 1
+peermon run --gpu 1 -- sh -c 'touch blocking; until [ -e finish ]; do sleep 0.1; done; echo blocker >>order' &
+eventually test -e blocking
+# Only the first waiter's logins fail.
+printf '#!/bin/sh\n[ ! -e /tmp/broken ] || { echo "Connection timed out" >&2; exit 255; }\nexec ssh "$@"\n' >flaky
+chmod +x flaky
+touch /tmp/broken
+PEERMON_SSH=$PWD/flaky peermon run --gpu 1 -- sh -c 'echo first >>order' 2>first.log &
+eventually grep -q 'position 1' first.log
+peermon run --gpu 1 -- sh -c 'touch second; until [ -e resume ]; do sleep 0.1; done; echo second >>order' 2>second.log &
+eventually grep -q 'position 2' second.log
+peermon run --gpu 1 -- sh -c 'echo third >>order' 2>third.log &
+eventually grep -q 'position 3' third.log
+touch finish
+eventually test -e second
+rm /tmp/broken
+sleep 4
+touch resume
+wait
+same "$(xargs <order)" 'blocker second first third'
+"#);
+}
+
+#[test]
+fn jobs_get_through_max_startups_and_max_sessions() {
+    run(r#"
+start_lab 0
+SSHD=(/usr/sbin/sshd -o MaxStartups=2 -o MaxSessions=2)
+start_sshd 3
+burst() { parallel --will-cite -j8 peermon run "$@" -- sh -c "'sleep 0.5; echo {}'" ::: {1..8} 2>errors | sort -n; }
+same "$(burst --no-probe)" "$(seq 8)"
+share_connections 60
+peermon run -- true
+same "$(burst)" "$(seq 8)"
+exits 1 '' grep 'Session open refused' errors
+"#);
+}
+
+#[test]
+fn refused_login_is_not_repeated() {
+    run(r#"
+start_lab 0 0
+printf 'Host node4\n    PubkeyAuthentication no\n' >>~/.ssh/config
+peermon workers -n 2 --nice 0 -- sleep 300 2>errors &
+eventually grep -q 'ssh to node4 failed' errors
+sleep 5
+same "$(grep -c 'Permission denied' errors)" 1
+SSH_AUTH_SOCK=/tmp/gone exits 255 'agent is gone' peermon run --exclude node3 -- true
+"#);
+}
