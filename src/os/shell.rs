@@ -15,8 +15,8 @@ pub fn quote(text: &str) -> String {
 
 /// Quotes `path` as one shell word.
 #[must_use]
-pub fn quote_path(quote_path: &Path) -> String {
-    quote(&quote_path.to_string_lossy())
+pub fn quote_path(path: &Path) -> String {
+    quote(&path.to_string_lossy())
 }
 
 #[cfg(test)]
