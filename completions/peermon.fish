@@ -334,11 +334,13 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 4 -d 'Use IPv4 o
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 6 -d 'Use IPv6 only'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s L -d 'Forward a local port to the job\'s host, as ssh -L does; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s n -l num -d 'Start one copy on each of N hosts, all or none, with the variables that torchrun needs' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l wait -d 'Wait at most TIME for a host, such as 10m [default: no limit]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l lost-after -d 'End the job after TIME without contact' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l export -d 'Pass all of the environment, or a minimal set: auto, all or minimal [default: auto]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l grace -d 'Kill the job if it is still running TIME after a signal' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s l -d 'Log in as USER' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s o -d 'Pass an ssh_config(5) option to ssh, such as Port=2222' -r -f
@@ -361,6 +363,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l min -d 'Fail if 
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s t -l terminal -d 'Allocate a terminal; without COMMAND, run your shell'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l no-wait -d 'Fail if no host is available now'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s v -l verbose -d 'Show the candidate hosts and the one chosen'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
@@ -379,6 +382,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand workers" -l nice -d 'Low
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l lost-after -d 'End a worker after TIME without contact' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l export -d 'Pass all of the environment, or a minimal set: auto, all or minimal [default: auto]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l grace -d 'Kill the job if it is still running TIME after a signal' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s l -d 'Log in as USER' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s o -d 'Pass an ssh_config(5) option to ssh, such as Port=2222' -r -f

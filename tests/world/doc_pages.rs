@@ -84,7 +84,9 @@ fn dns_page_has_valid_commands_and_links() {
 
 #[test]
 fn user_pages_have_valid_commands() {
-    for name in ["quickstart", "user-guide", "integrations", "monitoring", "reference", "performance", "../CHANGELOG"] {
+    for name in
+        ["quickstart", "user-guide", "jobs", "integrations", "monitoring", "reference", "performance", "../CHANGELOG"]
+    {
         check_mentioned_commands(&read_page(&format!("{name}.md")));
     }
 }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::sync::mpsc::{self, Receiver};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use nix::sys::signal::{Signal, killpg};
@@ -17,6 +17,7 @@ use crate::doc_pages::read_page;
 use crate::private_daemon::PrivateDaemon;
 use crate::readme::code_blocks;
 use crate::skip;
+use crate::support::wait::{ensure, eventually_within};
 
 /// A check confirms a problem in 20 s, and its end is logged after 40 s.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -41,11 +42,7 @@ impl Drop for Pipeline {
 
 #[track_caller]
 fn wait_until(description: &str, condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < TIMEOUT, "{description}");
-        thread::sleep(Duration::from_millis(500));
-    }
+    eventually_within(TIMEOUT, || ensure(condition(), description));
 }
 
 /// Returns the URL of a new webhook and the bodies posted to it.

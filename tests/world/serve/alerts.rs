@@ -3,8 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use peermon::cluster::history::{History, STEP};
 use peermon::model::{HostState, HostView, Timestamp};
@@ -17,6 +16,7 @@ use crate::readme::code_blocks;
 use crate::rows::host;
 use crate::skip;
 use crate::support::troubled_lab;
+use crate::support::wait::{ensure, eventually_within};
 
 /// The GPU-hours query has data only from the next full minute.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -67,11 +67,6 @@ fn prometheus_fires_alerts_and_fills_every_panel() {
     fs::write(dir.path().join("alerts.yml"), rules.join("\n")).unwrap();
     let prometheus = Prometheus::start(dir.path(), &manual_block("yaml").replace("9180", &server.port.to_string()));
 
-    let start = Instant::now();
-    let keep_waiting = |description: &str| {
-        assert!(start.elapsed() < TIMEOUT, "{description}");
-        thread::sleep(Duration::from_millis(500));
-    };
     let firing = || {
         let alerts = prometheus.get("/api/v1/alerts")["data"]["alerts"].as_array().cloned().unwrap_or_default();
         let mut summaries: Vec<_> =
@@ -89,9 +84,10 @@ fn prometheus_fires_alerts_and_fills_every_panel() {
         "expired is down",
         "scratch on full is full or filling up",
     ];
-    while firing() != expected {
-        keep_waiting(&format!("{:?}", firing()));
-    }
+    let wait_for_alerts = |expected: &[&str]| {
+        eventually_within(TIMEOUT, || ensure(firing() == expected, format_args!("{:?}", firing())));
+    };
+    wait_for_alerts(&expected);
 
     let dashboard: Value = serde_json::from_str(&read("packaging/grafana/peermon.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
@@ -99,15 +95,11 @@ fn prometheus_fires_alerts_and_fills_every_panel() {
     for target in panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap()) {
         // Some panels omit zeros, and no host in this lab is under pressure.
         let expression = target["expr"].as_str().unwrap().replace("$host", ".*").replace(" > 0", "");
-        while prometheus.query(&expression).is_empty() {
-            keep_waiting(&expression);
-        }
+        eventually_within(TIMEOUT, || ensure(!prometheus.query(&expression).is_empty(), &expression));
     }
 
     drop(server);
-    while firing() != ["Prometheus gets no metrics from peermon serve"] {
-        keep_waiting(&format!("{:?}", firing()));
-    }
+    wait_for_alerts(&["Prometheus gets no metrics from peermon serve"]);
 }
 
 #[test]
