@@ -53,7 +53,11 @@ const LAYERS: &[Layer] = &[
         Kind::Pure,
         &["model", "facts", "cluster::auth", "cluster::gossip", "cluster::session", "cluster::membership"],
     ),
-    ("config", Kind::Io, &["model", "model::parse", "facts", "scheduler::placement", "os", "cluster::session"]),
+    (
+        "config",
+        Kind::Io,
+        &["model", "model::parse", "facts", "scheduler::placement", "os", "sensors::checks", "cluster::session"],
+    ),
     ("client", Kind::Io, &["model", "model::reservation", "wire", "os", "config"]),
     (
         "daemon",
@@ -112,6 +116,7 @@ const LAYERS: &[Layer] = &[
             "sensors",
             "config",
             "client",
+            "cli::render",
             "cli",
             "launch",
         ],
@@ -147,6 +152,7 @@ const LAYERS: &[Layer] = &[
             "client",
             "daemon",
             "cli::render",
+            "cli::demo",
             "launch",
         ],
     ),
@@ -156,6 +162,7 @@ const LAYERS: &[Layer] = &[
         &[
             "model",
             "model::parse",
+            "model::reservation",
             "facts",
             "scheduler::placement",
             "os",

@@ -14,15 +14,13 @@ use serde_json::Value;
 
 use crate::command::{Sandbox, binary, check_failure};
 use crate::doc_pages::read_page;
-use crate::private_daemon::PrivateDaemon;
 use crate::readme::code_blocks;
 use crate::skip;
+use crate::support::daemon::Host;
 use crate::support::wait::{ensure, eventually_within};
 
 /// A check confirms a problem in 20 s, and its end is logged after 40 s.
 const TIMEOUT: Duration = Duration::from_secs(180);
-
-const PORT: u16 = 28871;
 
 /// A process group that is killed on drop.
 struct Pipeline(Child);
@@ -72,15 +70,14 @@ fn recipes_deliver_each_event_once_across_restarts() {
     if skip::unless_root("can mount a file system") || skip::unless_installed(&["/usr/bin/curl"]) {
         return;
     }
-    let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let start_daemon = || PrivateDaemon::start(dir.path(), "alone", PORT, None);
-    let daemon = start_daemon();
+    let (mut host, scratch) = (Host::new(), tempfile::tempdir().unwrap());
+    host.start("alone");
     let scratch = scratch.path().display();
     let sandbox =
         Sandbox::new().with_settings(&format!("[sense]\npaths.scratch = '{scratch}'\nchecks.disk = 'drain'\n"));
     sandbox.write_script(
         "peermon",
-        &format!(r#"exec '{}' "$@" --socket '{}'"#, binary().display(), daemon.socket().display()),
+        &format!(r#"exec '{}' "$@" --socket '{}'"#, binary().display(), host.socket().display()),
     );
     sandbox.write_script("mail", r#"echo "$2 / $(cut -d ' ' -f 2-)" >>mailbox"#);
     let (home, (url, posts)) = (sandbox.home.path(), start_webhook());
@@ -110,8 +107,7 @@ fn recipes_deliver_each_event_once_across_restarts() {
     expect_post("warning", &format!("disk.scratch: {scratch} is full"));
     wait_for_output("peermon query --fields name,state", "alone  warning");
 
-    daemon.stop(Signal::SIGTERM);
-    let daemon = start_daemon();
+    host.start("alone");
     wait_for_output("peermon query --output nagios --checks", "PEERMON WARNING");
     assert!(shell("peermon drain 'new \"disk\"'").status().unwrap().success());
     expect_post("drained", "new \"disk\"");
@@ -119,8 +115,8 @@ fn recipes_deliver_each_event_once_across_restarts() {
     expect_post("recovered", "disk.scratch");
 
     // A crash loses the drain event, so the daemon logs it again.
-    daemon.stop(Signal::SIGKILL);
-    let _daemon = start_daemon();
+    host.signal(Signal::SIGKILL);
+    host.start("alone");
     wait_for_output("peermon events", "drained");
     assert!(shell("peermon undrain").status().unwrap().success());
     expect_post("undrained", "");

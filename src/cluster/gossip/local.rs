@@ -269,8 +269,7 @@ impl LocalHost {
     fn build_report(&mut self, cx: &Context, out: &mut Effects) {
         self.refutation_deadline = None;
         let Some(last_sample) = &self.last_sample else { return };
-        let (report_facts, not_offered) =
-            (last_sample.quick.clone(), last_sample.not_offered || self.reports_isolation);
+        let (body, not_offered) = (last_sample.quick.clone(), last_sample.not_offered || self.reports_isolation);
         let Some(version) = self.version.next() else { return self.change_id(cx, out) };
         if version.incarnation != self.version.incarnation || self.is_chain_exhausted(version) {
             self.version = Version { sequence: version.sequence - 1, ..version };
@@ -279,8 +278,7 @@ impl LocalHost {
         }
         self.version = version;
         let metadata_sequence = self.metadata_version.sequence;
-        let mut report =
-            Report { id: self.id, version, card: metadata_sequence, not_offered, link: None, quick: report_facts };
+        let mut report = Report { id: self.id, version, card: metadata_sequence, not_offered, link: None, quick: body };
         let links = self.chain.as_ref().and_then(|(_, chain)| chain.links_for(version.sequence));
         report.link = links.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
         out.push(Effect::StoreLocal(Record::Report(report)));

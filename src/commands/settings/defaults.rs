@@ -31,6 +31,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("ssh.probe", "true"),
     ("ssh.sticky", "false"),
     ("ssh.gpu_idle_timeout", "30m"),
+    ("ssh.export", "auto"),
     ("mpigen.format", "openmpi"),
     ("dns.name", "peermon"),
     ("dns.server", "127.0.0.1"),

@@ -24,6 +24,8 @@ impl Cluster {
         let seed = hosts[0].address;
         let mut hosts: Vec<Host> = hosts.into_iter().map(|host| host.with_seed(seed)).collect();
         let names: Vec<String> = (1..=hosts.len()).map(|number| format!("node{number}")).collect();
+        // The names do not resolve, so they must be listed to be trusted.
+        hosts[0].write(".config/peermon/peermon.toml", "[ssh]\nnames = ['node*']\n");
         hosts[0].install_ssh(names.iter().map(String::as_str).zip(&hosts));
         for (host, name) in hosts.iter_mut().zip(&names) {
             host.install_sshd("");

@@ -87,7 +87,9 @@ impl JobPlan {
             (Export::All, _) => return Inheritance::All,
             (Export::Minimal, _) => return Inheritance::Minimal,
             (Export::Auto, Some(user)) => format!("the login is to another account ({user})"),
-            (Export::Auto, None) if !is_name_trusted => format!("the name {} does not resolve to that host", host.name),
+            (Export::Auto, None) if !is_name_trusted => {
+                format!("the name {} does not resolve to that host and [ssh] names is not set", host.name)
+            }
             (Export::Auto, None) if matches!(role, Role::Worker { .. }) => return Inheritance::SearchPaths,
             (Export::Auto, None) => return Inheritance::All,
         };

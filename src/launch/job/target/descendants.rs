@@ -2,6 +2,7 @@
 //!
 //! The supervisor is a subreaper, so a process remains its descendant even if it calls `setsid` and its parent exits.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use std::{fs, io};
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
-use procfs::process::Stat;
+use procfs::process::{Process, Stat};
 use rustix::io::Errno;
 use rustix::process::WaitOptions;
 
@@ -29,6 +30,8 @@ pub(super) enum Scope {
 pub(super) struct Descendants {
     /// The job's first process, which leads a process group.
     group: Pid,
+    /// Its start time. Older children of the supervisor come from the login shell's startup files.
+    start_time: u64,
     /// The job's output streams, as `/proc/PID/fd` shows them.
     outputs: Vec<PathBuf>,
     /// Kills the process group if the supervisor dies.
@@ -37,10 +40,12 @@ pub(super) struct Descendants {
 
 impl Descendants {
     pub fn new(group: Pid, outputs: Vec<PathBuf>) -> io::Result<Self> {
+        let start_time =
+            Process::new(group.as_raw()).and_then(|process| process.stat()).map_or(0, |stat| stat.starttime);
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("read -r _; kill -s KILL -- -{group}")]).process_group(0);
         let guard = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Ok(Self { group, outputs, guard: guard.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))? })
+        Ok(Self { group, start_time, outputs, guard: guard.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))? })
     }
 
     /// The running processes in `scope`.
@@ -53,7 +58,12 @@ impl Descendants {
         let (mut found, mut parents) = (Vec::new(), vec![Pid::this().as_raw()]);
         while let Some(parent) = parents.pop() {
             for stat in children.remove(&parent).unwrap_or_default() {
-                if stat.pid != guard && !has_variable(stat.pid, &marker) {
+                let is_older = match stat.starttime.cmp(&self.start_time) {
+                    // Start times have a resolution of 10 ms.
+                    Ordering::Equal => stat.pid < self.group.as_raw(),
+                    order => order.is_lt(),
+                };
+                if !is_older && stat.pid != guard && !has_variable(stat.pid, &marker) {
                     parents.push(stat.pid);
                     found.push(stat);
                 }
