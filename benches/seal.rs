@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use peermon::cluster::auth::SessionKeys;
-use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, RejectReason, Session};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Destination, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp, Version,
@@ -32,7 +32,7 @@ fn main() {
     receiver.add_member(now, sender_member.clone());
     // Until a peer has answered a hello, the rate limit for unknown senders applies to it.
     let hello = receiver.hello(now, sender_member.address).datagrams.remove(0);
-    let Ok(Opened::Hello { reply }) = sender.open(now, receiver_member.address, &hello) else {
+    let Ok(DecryptedDatagram::Hello { reply }) = sender.open(now, receiver_member.address, &hello) else {
         panic!("the hello was rejected")
     };
     receiver.open(now, sender_member.address, &reply).unwrap();
@@ -63,16 +63,16 @@ fn main() {
     print_row("decrypt and decode it", datagram.len(), open_time);
     print_row("  of which decryption", datagram.len(), open_time.saturating_sub(decode));
 
-    let mut time_rejection = |label: &str, datagram: &[u8], reason: Reject| {
+    let mut time_rejection = |label: &str, datagram: &[u8], reason: RejectReason| {
         let time =
             median_time(|| assert_eq!(receiver.open(now, sender_member.address, black_box(datagram)), Err(reason)));
         print_row(&format!("reject {label}"), datagram.len(), time);
     };
-    time_rejection("another protocol", b"GET / HTTP/1.1\r\n\r\n", Reject::NotOurs);
-    time_rejection("a replay", &datagram, Reject::Replay);
+    time_rejection("another protocol", b"GET / HTTP/1.1\r\n\r\n", RejectReason::NotOurs);
+    time_rejection("a replay", &datagram, RejectReason::Replay);
     let mut damaged = seal(&mut sender, now, &destination, &bundle);
     damaged[100] ^= 1;
-    time_rejection("a corrupt datagram", &damaged, Reject::DoesNotOpen);
+    time_rejection("a corrupt datagram", &damaged, RejectReason::DoesNotOpen);
 
     let hello = median_time(|| drop(black_box(sender.hello(now, receiver_member.address))));
     print_row("create a hello", sender.hello(now, receiver_member.address).datagrams[0].len(), hello);
@@ -106,7 +106,14 @@ fn resident_kib() -> usize {
 /// A session with pairwise keys, as daemons use by default.
 fn new_session(number: u8) -> Session {
     let keys = SessionKeys::generate([number; 32], true);
-    Session::new(Timestamp::ZERO, "lab", Keyring::open("lab"), NetworkList::default(), DATAGRAM_DEFAULT, keys)
+    Session::new(
+        Timestamp::ZERO,
+        "lab",
+        Keyring::for_open_network("lab"),
+        NetworkList::default(),
+        DATAGRAM_DEFAULT,
+        keys,
+    )
 }
 
 fn address(number: u32) -> SocketAddr {
@@ -116,7 +123,13 @@ fn address(number: u32) -> SocketAddr {
 fn to_member(number: u32, session: &Session) -> Member {
     let address = address(number);
     let id = NodeId::derive(address.ip(), address.port(), 0);
-    Member { id, address, session: session.id(), key_ids: Keyring::open("lab").key_ids(), key: session.public_key() }
+    Member {
+        id,
+        address,
+        session: session.id(),
+        key_ids: Keyring::for_open_network("lab").key_ids(),
+        key: session.public_key(),
+    }
 }
 
 fn seal(session: &mut Session, now: Timestamp, to: &Destination, message: &Message) -> Vec<u8> {

@@ -25,7 +25,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::pty::{Winsize, openpty};
-use peermon::cluster::history::{History, STEP};
+use peermon::cluster::history::{History, STEP_DURATION};
 use peermon::model::Timestamp;
 use peermon::wire::client::{Reply, encode_reply};
 
@@ -76,7 +76,7 @@ fn history_memory(count: u32, limit: f64) -> bool {
     let before = resident_mib("self");
     let mut history = History::new(start_time, 24, false);
     for step in 0..=130 {
-        history.record(start_time.after(STEP * step), hosts.iter().cloned());
+        history.record(start_time.after(STEP_DURATION * step), hosts.iter().cloned());
     }
     let growth = resident_mib("self") - before;
     let kib_per_host = growth * 1_024.0 / f64::from(count);

@@ -37,18 +37,24 @@ fn crash_and_restart(fleet: &mut Fleet) {
 }
 
 fn partial_connectivity(fleet: &mut Fleet) {
-    fleet.cut_link(1, 2).cut_link(1, 3).block(4, 5).add_stateful_firewall(6).run(Duration::from_secs(200));
-    fleet.crash(1).run(Duration::from_secs(20)).heal().run(Duration::from_secs(60));
+    fleet.cut_link(1, 2).cut_link(1, 3).block_one_way(4, 5).add_stateful_firewall(6).run(Duration::from_secs(200));
+    fleet.crash(1).run(Duration::from_secs(20)).heal_network().run(Duration::from_secs(60));
 }
 
 fn partition_and_heal(fleet: &mut Fleet) {
-    fleet.partition(10).run(Duration::from_secs(90)).heal().run(Duration::from_secs(30));
+    fleet.partition(10).run(Duration::from_secs(90)).heal_network().run(Duration::from_secs(30));
 }
 
 fn suspend_clone_and_restore(fleet: &mut Fleet) {
     let snapshot = fleet.snapshot(4);
     fleet.suspend(2).stop_process(3).clone_machine(5);
-    fleet.run(Duration::from_secs(12)).resume(2).resume(3).move_host(6).restore(4, &snapshot).step_wall_clock(7, 60);
+    fleet
+        .run(Duration::from_secs(12))
+        .resume(2)
+        .resume(3)
+        .change_host_address(6)
+        .restore(4, &snapshot)
+        .step_wall_clock(7, 60);
     fleet.clone_machine_with_address(8);
     fleet.run(Duration::from_secs(60));
 }
@@ -56,7 +62,7 @@ fn suspend_clone_and_restore(fleet: &mut Fleet) {
 fn main() {
     for (index, (name, hosts, interval, loss, scenario)) in RUNS.iter().enumerate() {
         let mut fleet = Fleet::new(index as u64 + 1).interval(Duration::from_secs(*interval)).hosts(*hosts);
-        fleet.run(Duration::from_secs(10)).set_loss(*loss).run_rounds(2);
+        fleet.run(Duration::from_secs(10)).set_packet_loss(*loss).run_rounds(2);
         scenario(&mut fleet);
         println!("{:016x}  {name}, N={hosts}, T={interval} s, {loss} % loss", fleet.fingerprint());
     }

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use peermon::cluster::auth::{HashChain, SessionKeys, report_mac, sign_metadata};
-use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
     Age, Aged, ChainLink, Destination, Endpoint, HostMetadata, Message, NetworkList, OriginProof, Record, Report,
@@ -192,7 +192,7 @@ impl FakePeer {
         let socket = UdpSocket::bind(endpoint(number).socket()).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
         let session_id = SessionId::from_entropy(u64::from(std::process::id()) * RELAY_PEERS as u64 + number as u64);
-        let keyring = Keyring::open("default");
+        let keyring = Keyring::for_open_network("default");
         let key_ids = keyring.key_ids();
         let mut session = Session::new(NOW, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, session_id);
         let address: SocketAddr = (Ipv4Addr::LOCALHOST, PORT).into();
@@ -200,7 +200,8 @@ impl FakePeer {
             socket.send_to(&datagram, address).unwrap();
         }
         let mut peer = Self { socket, session };
-        let Opened::Welcome { session, .. } = peer.receive_matching(|opened| matches!(opened, Opened::Welcome { .. }))
+        let DecryptedDatagram::Welcome { session, .. } =
+            peer.receive_matching(|opened| matches!(opened, DecryptedDatagram::Welcome { .. }))
         else {
             unreachable!("`receive_matching` returns only the requested kind")
         };
@@ -212,7 +213,7 @@ impl FakePeer {
     }
 
     /// Receives datagrams until one satisfies `predicate`, and returns it.
-    fn receive_matching(&mut self, predicate: impl Fn(&Opened) -> bool) -> Opened {
+    fn receive_matching(&mut self, predicate: impl Fn(&DecryptedDatagram) -> bool) -> DecryptedDatagram {
         let mut buffer = [0; 2048];
         loop {
             let (length, from) = self.socket.recv_from(&mut buffer).unwrap();
@@ -225,7 +226,9 @@ impl FakePeer {
 
     /// Waits for the daemon's hello and replies to it.
     fn answer_hello(&mut self) {
-        let Opened::Hello { reply } = self.receive_matching(|opened| matches!(opened, Opened::Hello { .. })) else {
+        let DecryptedDatagram::Hello { reply } =
+            self.receive_matching(|opened| matches!(opened, DecryptedDatagram::Hello { .. }))
+        else {
             unreachable!("`receive_matching` returns only the requested kind")
         };
         self.socket.send_to(&reply, daemon_endpoint().socket()).unwrap();
@@ -260,7 +263,7 @@ fn host_metadata(number: usize, sessions: &[SessionId]) -> HostMetadata {
         endpoint,
         more_addresses: Vec::new(),
         session,
-        key_ids: Keyring::open("default").key_ids(),
+        key_ids: Keyring::for_open_network("default").key_ids(),
         interval: Age::from_hundredths(30_000),
         collector: false,
         signed: None,
@@ -288,7 +291,8 @@ fn signed_host(number: usize) -> (HostMetadata, Report) {
     let (mut metadata, mut report) =
         unsigned_host(HostMetadata { session: keys.session(), ..host_metadata(number, &[]) });
     let chain = HashChain::new(&keys, metadata.version.incarnation, 0);
-    let ((base, anchor), (link, next_link)) = (chain.anchor(), chain.links_for(report.version.sequence).unwrap());
+    let ((base, anchor), (link, next_link)) =
+        (chain.anchor(), chain.links_for_sequence(report.version.sequence).unwrap());
     metadata.signed = Some(Box::new(OriginProof { key: keys.public_key().unwrap(), base, anchor, signature: [0; 64] }));
     sign_metadata(&keys, &mut metadata);
     report.link = Some(ChainLink { link, mac: report_mac(&next_link, &report) });

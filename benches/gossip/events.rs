@@ -41,7 +41,7 @@ pub fn mass_crash(report: &mut Report, effort: Effort) {
             let mut fleet = converged.clone();
             let crashed = crash_ten_percent(&mut fleet, seed * crashes + crash);
             fleet.run(seconds(6.0));
-            undetected += crashed.iter().map(|id| fleet.count_listing_as_available(*id)).sum::<usize>();
+            undetected += crashed.iter().map(|id| fleet.count_observers_seeing_available(*id)).sum::<usize>();
             pairs += crashed.len() * (hosts - crashed.len());
             detection_times.push(6.0 + seconds_until_excluded(&mut fleet, &crashed, 6.0 * interval));
         }
@@ -90,7 +90,7 @@ pub fn join(report: &mut Report, effort: Effort) {
         fleet.start(new_host);
         let id = fleet.id(new_host);
         let is_converged = |fleet: &Fleet| {
-            fleet.count_listing_as_available(id) == fleet.len()
+            fleet.count_observers_seeing_available(id) == fleet.len()
                 && fleet.table(new_host).iter().filter(|view| view.is_available()).count() == fleet.len()
         };
         let elapsed = fleet.run_until(seconds(60.0), seconds(0.05), is_converged);
@@ -108,7 +108,7 @@ const HOSTS_PER_SEGMENT: usize = 250;
 pub fn cold_start(report: &mut Report, effort: Effort) {
     let cases = [(100, 6.0, 2.5), (500, 10.0, 5.0), (2_000, 15.0, 5.0)];
     for (hosts, limit, goal) in cases.into_iter().take(effort.pick(1, 3)) {
-        let fleet = Fleet::new(hosts as u64).interval(seconds(20.0)).start_within(seconds(0.1));
+        let fleet = Fleet::new(hosts as u64).interval(seconds(20.0)).start_time_spread(seconds(0.1));
         let mut fleet = fleet.hosts_per_segment(HOSTS_PER_SEGMENT).hosts(hosts);
         let is_converged = |fleet: &Fleet| fleet.live_hosts().count() == hosts && fleet.is_converged();
         let elapsed = fleet
@@ -119,7 +119,7 @@ pub fn cold_start(report: &mut Report, effort: Effort) {
         };
         row("convergence, s", Some(limit), Some(goal), elapsed);
         fleet.run(seconds(20.0).saturating_sub(fleet.elapsed()));
-        let peers_contacted = (0..hosts).map(|host| fleet.destinations(host)).sum::<usize>();
+        let peers_contacted = (0..hosts).map(|host| fleet.destination_count(host)).sum::<usize>();
         row("peers contacted per host", None, None, peers_contacted as f64 / hosts as f64);
         let total_sent = fleet.total_traffic().sent as f64;
         let max_sent = (0..hosts).map(|host| fleet.traffic(host).sent).max().unwrap_or(0) as f64;
@@ -138,7 +138,7 @@ pub fn partition(report: &mut Report, effort: Effort) {
     {
         let mut fleet = converged_fleet(9, hosts, interval, 0);
         fleet.partition(hosts / 2).run_rounds(rounds);
-        fleet.heal();
+        fleet.heal_network();
         let elapsed = fleet.run_until(seconds(10.0 * interval), seconds(0.1), Fleet::is_converged);
         let name = format!("convergence after a partition of {rounds} T, s, N={hosts}, T={interval} s");
         report.row(

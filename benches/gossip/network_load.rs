@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::cluster::gossip::Mechanism;
+use peermon::cluster::gossip::ProtocolMechanism;
 use peermon::cluster::sim::{Fleet, HybridFleet};
 
 use crate::events::crash_ten_percent;
@@ -17,12 +17,12 @@ const CONNTRACK_TIMEOUT: Duration = Duration::from_secs(120);
 pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
     let cases = [(32, 5.0, None), (100, 5.0, None), (250, 20.0, Some((12.0, 5.0)))];
     for (hosts, interval, broadcasts) in cases {
-        for omission in [None, Some(Mechanism::StayingRelays)] {
+        for omission in [None, Some(ProtocolMechanism::StayingRelays)] {
             let mut fleet = Fleet::new(7).interval(seconds(interval));
-            fleet = omission.into_iter().fold(fleet, Fleet::without).hosts(hosts);
+            fleet = omission.into_iter().fold(fleet, Fleet::without_mechanism).hosts(hosts);
             fleet.run(seconds(60.0)).reset_counters();
             fleet.run(seconds(40.0));
-            let per_host = (0..hosts).map(|host| fleet.lookups(host));
+            let per_host = (0..hosts).map(|host| fleet.arp_lookup_counts(host));
             let sums = per_host.fold((0, 0), |sum, lookups| (sum.0 + lookups.broadcasts, sum.1 + lookups.probes));
             let entries = (0..hosts).map(|host| fleet.neighbour_count(host)).max().unwrap_or(0);
             let name = if omission.is_some() { "changing relays" } else { "stable relays" };
@@ -34,7 +34,7 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
             report.row(&format!("neighbour entries, {case}"), None, None, entries as f64);
             fleet.reset_counters();
             fleet.run(CONNTRACK_TIMEOUT);
-            let max_destinations = (0..hosts).map(|host| fleet.destinations(host)).max().unwrap_or(0);
+            let max_destinations = (0..hosts).map(|host| fleet.destination_count(host)).max().unwrap_or(0);
             report.row(&format!("firewall connection entries, {case}"), None, None, 2.0 * max_destinations as f64);
         }
     }
@@ -50,7 +50,7 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
         let mean =
             |metric: &dyn Fn(usize) -> usize| (0..full_hosts).map(metric).sum::<usize>() as f64 / full_hosts as f64;
         let case = format!("N={hosts}, T=20 s, {full_hosts} full hosts among stand-ins");
-        let destination_count = |host| fleet.destinations(host);
+        let destination_count = |host| fleet.destination_count(host);
         let neighbour_count = |host| fleet.neighbour_count(host);
         report.row(
             &format!("mean destinations per host in ten minutes, {case}"),
@@ -65,12 +65,12 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
             max(&destination_count),
         );
         report.row(&format!("maximum neighbour entries, {case}"), entries, None, max(&neighbour_count));
-        let broadcasts = (0..full_hosts).map(|host| fleet.lookups(host).broadcasts).sum::<u64>() as f64;
+        let broadcasts = (0..full_hosts).map(|host| fleet.arp_lookup_counts(host).broadcasts).sum::<u64>() as f64;
         let total_rate = broadcasts / 600.0 / full_hosts as f64 * hosts as f64;
         report.row(&format!("ARP broadcasts a second from all hosts, {case}"), None, None, total_rate);
         crowd.reset_counters();
         crowd.run(CONNTRACK_TIMEOUT);
-        let max_destinations = (0..full_hosts).map(|host| crowd.fleet().destinations(host)).max().unwrap_or(0);
+        let max_destinations = (0..full_hosts).map(|host| crowd.fleet().destination_count(host)).max().unwrap_or(0);
         report.row(&format!("firewall connection entries, {case}"), None, None, 2.0 * max_destinations as f64);
     }
 }
@@ -79,19 +79,19 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
 pub fn ablation(report: &mut Report, effort: Effort) {
     let cases = [
         None,
-        Some(Mechanism::Groups),
-        Some(Mechanism::Holding),
-        Some(Mechanism::StayingRelays),
-        Some(Mechanism::Looks),
-        Some(Mechanism::Comparisons),
-        Some(Mechanism::Watching),
-        Some(Mechanism::FewWatchers),
+        Some(ProtocolMechanism::Groups),
+        Some(ProtocolMechanism::Holding),
+        Some(ProtocolMechanism::StayingRelays),
+        Some(ProtocolMechanism::Looks),
+        Some(ProtocolMechanism::Comparisons),
+        Some(ProtocolMechanism::Watching),
+        Some(ProtocolMechanism::FewWatchers),
     ];
     let (hosts, interval) = (100, 5.0);
     for omission in cases {
         let case = omission.map_or("all mechanisms".to_owned(), |omission| format!("without {omission:?}"));
         let with_loss = |loss| {
-            let fleet = omission.into_iter().fold(Fleet::new(3), Fleet::without);
+            let fleet = omission.into_iter().fold(Fleet::new(3), Fleet::without_mechanism);
             converge(fleet, hosts, interval, loss)
         };
         let mut fleet = with_loss(0);

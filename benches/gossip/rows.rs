@@ -119,14 +119,15 @@ pub fn converge(fleet: Fleet, hosts: usize, interval: f64, loss: u32) -> Fleet {
     let mut fleet = fleet.interval(seconds(interval)).hosts(hosts);
     fleet.run_until(seconds(60.0), seconds(0.5), |fleet| fleet.live_hosts().count() == hosts && fleet.is_converged());
     fleet.run(seconds(interval.max(5.0)));
-    fleet.set_loss(loss);
+    fleet.set_packet_loss(loss);
     fleet.run_rounds(2);
     fleet
 }
 
 /// Returns the seconds until no live host lists any of `hosts` as available, or infinity if that exceeds `limit`.
 pub fn seconds_until_excluded(fleet: &mut Fleet, hosts: &[peermon::model::NodeId], limit: f64) -> f64 {
-    let is_excluded_everywhere = |fleet: &Fleet| hosts.iter().all(|id| fleet.count_listing_as_available(*id) == 0);
+    let is_excluded_everywhere =
+        |fleet: &Fleet| hosts.iter().all(|id| fleet.count_observers_seeing_available(*id) == 0);
     fleet
         .run_until(seconds(limit), seconds(0.1), is_excluded_everywhere)
         .map_or(f64::INFINITY, |elapsed| elapsed.as_secs_f64())

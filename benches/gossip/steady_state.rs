@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use peermon::cluster::sim::{Fleet, HybridFleet, Survey};
+use peermon::cluster::sim::{Fleet, HostTableSurvey, HybridFleet};
 
 use crate::fleet_ext::FleetExt;
 use crate::rows::{Effort, Report, converge, converged_fleet, seconds};
@@ -23,7 +23,7 @@ pub fn traffic_and_age(report: &mut Report, effort: Effort) {
 }
 
 /// Runs a converged fleet for `rounds` intervals. Returns a survey of its tables and the bytes per host and second.
-pub fn measure_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (Survey, f64) {
+pub fn measure_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (HostTableSurvey, f64) {
     let mut fleet = converged_fleet(hosts as u64, hosts, interval, loss);
     let before = fleet.total_traffic();
     let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
@@ -44,7 +44,7 @@ pub fn authentication_cost(report: &mut Report, effort: Effort) {
             let sent = fleet.total_traffic().since(&before).sent_bytes as f64;
             (sent / host_seconds, start.elapsed().as_secs_f64() * 100.0 / host_seconds)
         };
-        let (plain, authenticated) = (costs(Fleet::new(9).unsigned()), costs(Fleet::new(9)));
+        let (plain, authenticated) = (costs(Fleet::new(9).without_record_signing()), costs(Fleet::new(9)));
         let case = format!("N={hosts}, T={interval} s");
         report.row(&format!("bytes per host and second without host authentication, {case}"), max_bytes, None, plain.0);
         report.row(
@@ -137,11 +137,11 @@ pub fn ten_thousand_hosts(report: &mut Report, effort: Effort) {
 }
 
 /// Like [`measure_steady_state`], but only `full_hosts` hosts are fully simulated; the rest are stand-ins that generate traffic.
-pub fn measure_with_stand_ins(full_hosts: usize, hosts: usize, bits: u8, interval: f64) -> (Survey, f64) {
+pub fn measure_with_stand_ins(full_hosts: usize, hosts: usize, bits: u8, interval: f64) -> (HostTableSurvey, f64) {
     let mut crowd = HybridFleet::new(10, full_hosts, hosts - full_hosts, seconds(interval), bits);
     crowd.run(seconds(2.0 * interval));
     let before = crowd.traffic();
-    let mut survey = Survey::default();
+    let mut survey = HostTableSurvey::default();
     for _ in 0..8 {
         crowd.run(seconds(interval / 4.0));
         crowd.sample_ages(&mut survey);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use peermon::client::HostTable;
-use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{Destination, HostView, Member, Message, NetworkList, NodeId, SessionId, Timestamp};
 use peermon::wire::client::{Request, encode_request};
 
@@ -113,7 +113,7 @@ pub fn garbage_flood(report: &mut Report, effort: Effort) {
     let Some(mut lab) = converged_lab() else { return };
     let socket = lab[3].network.within(|| UdpSocket::bind(("0.0.0.0", 4_000))).unwrap();
     let to = SocketAddr::new(lab[0].address, 1288);
-    let key_id = Keyring::open("default").key_ids()[0];
+    let key_id = Keyring::for_open_network("default").key_ids()[0];
     let duration = SECOND * effort.pick(5, 20);
     let ticks_before = cpu_ticks(&mut lab[0]);
     let (sent, mut observations) = observe_during(&lab, || {
@@ -180,7 +180,7 @@ pub fn forged_hosts(report: &mut Report, effort: Effort) {
     let Some(mut lab) = converged_lab() else { return };
     let (target, attacker) = (ipv4_address(&lab[0]), ipv4_address(&lab[3]));
     let to = SocketAddr::new(target.into(), 1288);
-    let (keyring, id) = (Keyring::open("default"), SessionId::from_entropy(0xbad));
+    let (keyring, id) = (Keyring::for_open_network("default"), SessionId::from_entropy(0xbad));
     let key_ids = keyring.key_ids();
     let mut session = Session::new(Timestamp::ZERO, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, id);
     let socket = lab[3].network.within(|| UdpSocket::bind((attacker, 4_001))).unwrap();
@@ -188,7 +188,8 @@ pub fn forged_hosts(report: &mut Report, effort: Effort) {
     socket.send_to(&session.hello(Timestamp::ZERO, to).datagrams[0], to).unwrap();
     let mut bytes = [0; 2_048];
     let (length, from) = socket.recv_from(&mut bytes).unwrap();
-    let Ok(Opened::Welcome { session: daemon_session, .. }) = session.open(Timestamp::ZERO, from, &bytes[..length])
+    let Ok(DecryptedDatagram::Welcome { session: daemon_session, .. }) =
+        session.open(Timestamp::ZERO, from, &bytes[..length])
     else {
         panic!("the daemon did not reply to the hello with a welcome");
     };

@@ -77,7 +77,7 @@ pub fn mass_crash(report: &mut Report, effort: Effort) {
 pub fn lossy_watcher(report: &mut Report, effort: Effort) {
     let (hosts, hours) = effort.pick((60, 0.2), (100, 1.0));
     let mut fleet = converged_fleet(8, hosts, 20.0, 0);
-    fleet.set_host_loss(11, 30);
+    fleet.set_host_packet_loss(11, 30);
     let start_time = fleet.elapsed();
     let survey = fleet.survey(seconds(hours * 3_600.0), seconds(20.0));
     let raised = fleet.suspicions_since(start_time).count() as f64;

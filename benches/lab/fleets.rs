@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use peermon::cluster::sim::Fleet;
 use peermon::cluster::sim::plot::PlottedRun;
-use peermon::facts::{FACTS, HostFacts, Kind, Load};
+use peermon::facts::{FACTS, FactKind, HostFacts, Load};
 use peermon::model::HostView;
 
 use crate::harness::{Host, Lab};
@@ -113,7 +113,7 @@ pub fn start_daemons(lab: &mut Lab) -> (Instant, Duration) {
 /// Creates a simulated fleet whose hosts start within `startup_duration`, and runs it for that long.
 pub fn simulated_fleet(count: usize, interval: Duration, startup_duration: Duration) -> Fleet {
     let mut fleet =
-        Fleet::new(1).interval(interval).seeds(SEEDS.min(count)).start_within(startup_duration).hosts(count);
+        Fleet::new(1).interval(interval).seeds(SEEDS.min(count)).start_time_spread(startup_duration).hosts(count);
     fleet.run(startup_duration);
     fleet
 }
@@ -138,7 +138,7 @@ fn facts_matching(view: &HostView) -> HostFacts {
     let HostView { load1_hundredths, memory_available_mib, cores, memory_total_mib, .. } = *view;
     let load = Load { load1_hundredths, memory_available_mib };
     let mut facts = HostFacts { load, cores, memory_total_mib, ..HostFacts::default() };
-    for fact in FACTS.iter().filter(|fact| fact.kind == Kind::Report) {
+    for fact in FACTS.iter().filter(|fact| fact.kind == FactKind::Report) {
         view.further.get(fact.number).into_iter().for_each(|bytes| facts.report_facts.put(fact.number, bytes));
     }
     facts

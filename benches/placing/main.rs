@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::env;
 
 use peermon::model::{HostState, HostView, NodeId};
-use peermon::scheduler::placement::{Criteria, Policy, pick};
+use peermon::scheduler::placement::{Policy, SelectionCriteria, pick_best_hosts};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
@@ -223,10 +223,13 @@ fn run(strategy: &Strategy, interval: f64, workload: Workload, seed: u64) -> Vec
                     _ => {
                         let views: Vec<HostView> =
                             hosts.iter().enumerate().map(|(id, host)| host.view(id, now, strategy, daemon)).collect();
-                        let delta =
-                            if strategy.metric == PlacementMetric::CentralScheduler { 0.0 } else { Policy::CPU_DELTA };
-                        let criteria = Criteria::any_host(Policy::Balanced { delta });
-                        let best = pick(&views, &criteria, 1, placement_rng.next_u64())[0].id;
+                        let delta = if strategy.metric == PlacementMetric::CentralScheduler {
+                            0.0
+                        } else {
+                            Policy::DEFAULT_CPU_DELTA
+                        };
+                        let criteria = SelectionCriteria::any_host(Policy::Balanced { delta });
+                        let best = pick_best_hosts(&views, &criteria, 1, placement_rng.next_u64())[0].id;
                         views.iter().position(|view| view.id == best).expect("the chosen host is a candidate")
                     }
                 };

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use peermon::client::{Client, DaemonLocation, DaemonSelector, HostTable};
 use peermon::config::Environment;
-use peermon::scheduler::placement::{Criteria, Policy, rank};
+use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 
 use super::filled::binary;
 
@@ -60,7 +60,7 @@ impl Drop for Demo {
 fn optimal_peak_users(table: &HostTable) -> u32 {
     let mut hosts = table.hosts.clone();
     for _ in 0..USERS {
-        let best = rank(&hosts, &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 1).eligible[0].host.id;
+        let best = rank(&hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 1).eligible[0].host.id;
         hosts.iter_mut().find(|host| host.id == best).unwrap().pending_hundredths += 100;
     }
     hosts.iter().map(|host| host.pending_hundredths / 100).max().unwrap()

@@ -7,7 +7,7 @@ use std::panic;
 use std::process;
 
 use super::exit::{Exit, Failure};
-use crate::cli::render::{Style, one_line};
+use crate::cli::render::{ColourStyle, escape_to_one_line};
 use crate::os::journal;
 
 /// The output streams of one command, and the prefix of its messages.
@@ -30,10 +30,14 @@ impl Console {
 
     /// Uses colour on a capable terminal unless `NO_COLOR` is set.
     #[must_use]
-    pub fn style(&self) -> Style {
+    pub fn style(&self) -> ColourStyle {
         let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_dumb_terminal = env::var_os("TERM").is_none_or(|term| term == "dumb");
-        if self.is_terminal() && !is_dumb_terminal && !is_set("NO_COLOR") { Style::Colour } else { Style::Plain }
+        if self.is_terminal() && !is_dumb_terminal && !is_set("NO_COLOR") {
+            ColourStyle::Colour
+        } else {
+            ColourStyle::Plain
+        }
     }
 
     /// Writes to stdout. Exits quietly with status 0 if the reader has closed the pipe.
@@ -58,7 +62,7 @@ impl Console {
 
     /// Prints an informational message to stderr.
     pub fn info(&self, message: impl fmt::Display) {
-        write_diagnostic(Priority::Info, &format!("{}: {message}", self.program), None);
+        write_diagnostic(JournalPriority::Info, &format!("{}: {message}", self.program), None);
     }
 
     /// Replaces the progress line on the terminal.
@@ -73,12 +77,16 @@ impl Console {
 
     /// Prints a warning to stderr.
     pub fn warn(&self, message: impl fmt::Display) {
-        write_diagnostic(Priority::Warning, &format!("{}: warning: {message}", self.program), None);
+        write_diagnostic(JournalPriority::Warning, &format!("{}: warning: {message}", self.program), None);
     }
 
     /// Prints an error to stderr, followed by its hint if it has one.
     pub fn print_failure(&self, failure: &Failure) {
-        write_diagnostic(Priority::Error, &format!("{}: {}", self.program, failure.message), Some(&failure.hint));
+        write_diagnostic(
+            JournalPriority::Error,
+            &format!("{}: {}", self.program, failure.message),
+            Some(&failure.hint),
+        );
     }
 }
 
@@ -91,7 +99,7 @@ pub fn install_panic_hook() {
         let text = payload.downcast_ref::<&str>().copied();
         let message = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
         write_diagnostic(
-            Priority::Error,
+            JournalPriority::Error,
             &format!("peermon: internal error: {message}{location}"),
             Some("this is a bug; please report this line and the command that you ran"),
         );
@@ -99,25 +107,25 @@ pub fn install_panic_hook() {
     }));
 }
 
-/// Writes a message and its hint in one call, so that concurrent processes do not interleave. Text after [`CONTINUATION`] is
+/// Writes a message and its hint in one call, so that concurrent processes do not interleave. Text after [`CONTINUATION_LINE_PREFIX`] is
 /// indented on its own line. Write errors are ignored because they cannot be reported.
-fn write_diagnostic(priority: Priority, message: &str, hint: Option<&str>) {
-    let is_journal = journal::is_stderr(env::var_os("JOURNAL_STREAM").as_deref());
+fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>) {
+    let is_journal = journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref());
     let priority = if is_journal { format!("<{}>", priority as u8) } else { String::new() };
     let hint = hint
         .filter(|hint| !hint.is_empty())
-        .map_or(String::new(), |hint| format!("{priority}hint: {}\n", one_line(hint)));
-    let lines: Vec<String> = message.split(CONTINUATION).map(one_line).collect();
-    let text = lines.join(&format!("{}{priority}{}", &CONTINUATION[..1], &CONTINUATION[1..]));
+        .map_or(String::new(), |hint| format!("{priority}hint: {}\n", escape_to_one_line(hint)));
+    let lines: Vec<String> = message.split(CONTINUATION_LINE_PREFIX).map(escape_to_one_line).collect();
+    let text = lines.join(&format!("{}{priority}{}", &CONTINUATION_LINE_PREFIX[..1], &CONTINUATION_LINE_PREFIX[1..]));
     let _ = io::stderr().write_all(format!("{priority}{text}\n{hint}").as_bytes());
 }
 
 /// Starts a continuation line, such as a quoted expression and its error marker.
-const CONTINUATION: &str = "\n    ";
+const CONTINUATION_LINE_PREFIX: &str = "\n    ";
 
 /// A syslog(3) priority, which the systemd journal reads from the start of each line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Priority {
+enum JournalPriority {
     Error = 3,
     Warning = 4,
     Info = 6,

@@ -1,13 +1,13 @@
-//! Builds the [`Criteria`] of a command from its flags, the environment and the settings files.
+//! Builds the [`SelectionCriteria`] of a command from its flags, the environment and the settings files.
 
 use super::args::ChooseArgs;
-use crate::config::client::{VariableError, parse_variable};
+use crate::config::client::{EnvVariableError, parse_env_variable};
 use crate::config::policy_name::PolicyName;
 use crate::config::values::{CostDelta, Count, MemorySize, Seconds};
 use crate::config::{Environment, file};
 use crate::model::parse::hostlist::HostList;
 use crate::model::parse::size;
-use crate::scheduler::placement::{ClassicKey, Criteria, Filter, Policy};
+use crate::scheduler::placement::{ClassicPolicySortKey, Filter, Policy, SelectionCriteria};
 
 /// The options do not select a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +17,7 @@ pub(crate) enum CriteriaError {
     ConflictingPolicies(PolicyName),
     /// The environment.
     #[error(transparent)]
-    Variable(#[from] VariableError),
+    Variable(#[from] EnvVariableError),
 }
 
 /// Merges flags, environment, files and defaults, in that order of precedence. `--exclude-self` is applied later, because only the
@@ -30,13 +30,13 @@ pub(crate) fn build_criteria(
     environment: &Environment,
     files: &file::Choose,
     classic_memory_step_kib: u64,
-) -> Result<Criteria, CriteriaError> {
+) -> Result<SelectionCriteria, CriteriaError> {
     let short_flag_policy = policy_from_short_flags(flags);
     if let (Some(policy), Some(_)) = (flags.policy.filter(|policy| *policy != PolicyName::Classic), short_flag_policy) {
         return Err(CriteriaError::ConflictingPolicies(policy));
     }
     let configured = match flags.policy {
-        None => parse_variable("PEERMON_POLICY", environment.policy.as_deref())?.or(files.policy),
+        None => parse_env_variable("PEERMON_POLICY", environment.policy.as_deref())?.or(files.policy),
         Some(_) => flags.policy,
     };
     let name = match (configured, short_flag_policy) {
@@ -44,23 +44,24 @@ pub(crate) fn build_criteria(
         (_, Some(short_flag_policy)) => short_flag_policy,
         (configured, None) => configured.unwrap_or_default(),
     };
-    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::CPU_DELTA, |CostDelta(delta)| delta);
-    let delta_bytes = flags.mem_delta.or(files.mem_delta).map_or(Policy::MEM_DELTA_BYTES, |MemorySize(bytes)| bytes);
+    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::DEFAULT_CPU_DELTA, |CostDelta(delta)| delta);
+    let delta_bytes =
+        flags.mem_delta.or(files.mem_delta).map_or(Policy::DEFAULT_MEM_DELTA_BYTES, |MemorySize(bytes)| bytes);
     let policy = match name {
         PolicyName::Balanced => Policy::Balanced { delta },
         PolicyName::Cpu => Policy::Cpu { delta },
         PolicyName::Memory => Policy::Memory { delta_bytes },
         PolicyName::Random => Policy::Random,
-        PolicyName::Classic => classic_key(flags)
+        PolicyName::Classic => classic_sort_key(flags)
             .map_or(Policy::Random, |key| Policy::Classic { key, memory_step_kib: classic_memory_step_kib }),
     };
     let exclude =
         if flags.exclude.is_empty() { files.exclude.clone() } else { Some(HostList::flatten(&flags.exclude)) };
-    Ok(Criteria {
+    Ok(SelectionCriteria {
         filters: build_filters(flags),
         exclude: exclude.unwrap_or_default(),
         max_age: flags.max_age.or(files.max_age).map(|Seconds(duration)| duration),
-        ..Criteria::any_host(policy)
+        ..SelectionCriteria::any_host(policy)
     })
 }
 
@@ -87,12 +88,12 @@ fn policy_from_short_flags(flags: &ChooseArgs) -> Option<PolicyName> {
 }
 
 /// The sort key of PeerMon 1.1 for these flags; `None` for random order.
-fn classic_key(flags: &ChooseArgs) -> Option<ClassicKey> {
+fn classic_sort_key(flags: &ChooseArgs) -> Option<ClassicPolicySortKey> {
     match (flags.random, flags.cpu, flags.mem) {
         (true, _, _) => None,
-        (false, true, false) => Some(ClassicKey::Cpu),
-        (false, false, true) => Some(ClassicKey::Memory),
-        (false, true, true) | (false, false, false) => Some(ClassicKey::Both),
+        (false, true, false) => Some(ClassicPolicySortKey::Cpu),
+        (false, false, true) => Some(ClassicPolicySortKey::Memory),
+        (false, true, true) | (false, false, false) => Some(ClassicPolicySortKey::Both),
     }
 }
 
@@ -102,10 +103,10 @@ mod tests {
 
     use super::*;
 
-    const STEP_KIB: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
-    const BALANCED: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
-    const CPU: Policy = Policy::Cpu { delta: Policy::CPU_DELTA };
-    const MEMORY: Policy = Policy::Memory { delta_bytes: Policy::MEM_DELTA_BYTES };
+    const MEMORY_STEP_KIB: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
+    const BALANCED_POLICY: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
+    const CPU_POLICY: Policy = Policy::Cpu { delta: Policy::DEFAULT_CPU_DELTA };
+    const MEMORY_POLICY: Policy = Policy::Memory { delta_bytes: Policy::DEFAULT_MEM_DELTA_BYTES };
 
     fn short_flags(text: &str) -> ChooseArgs {
         let [cpu, mem, random] = ['c', 'm', 'r'].map(|letter| text.contains(letter));
@@ -121,41 +122,41 @@ mod tests {
         let variable = (!environment.is_empty()).then(|| environment.into());
         let environment = Environment { policy: variable, ..Environment::default() };
         let file = file::Choose { policy: name(file), ..file::Choose::default() };
-        build_criteria(&flags, &environment, &file, STEP_KIB).map(|criteria| criteria.policy)
+        build_criteria(&flags, &environment, &file, MEMORY_STEP_KIB).map(|criteria| criteria.policy)
     }
 
     #[track_caller]
-    fn check(sources: [&str; 4], expected: Policy) {
+    fn assert_resolved_policy(sources: [&str; 4], expected: Policy) {
         assert_eq!(resolve_policy(sources), Ok(expected), "{sources:?}");
     }
 
-    fn classic(key: ClassicKey) -> Policy {
-        Policy::Classic { key, memory_step_kib: STEP_KIB }
+    fn classic_policy(key: ClassicPolicySortKey) -> Policy {
+        Policy::Classic { key, memory_step_kib: MEMORY_STEP_KIB }
     }
 
     #[test]
-    fn policy_follows_source_precedence() {
-        check(["", "", "", ""], BALANCED);
-        check(["c", "", "", ""], CPU);
-        check(["m", "", "", ""], MEMORY);
-        check(["cm", "", "", ""], BALANCED);
-        check(["r", "", "", ""], Policy::Random);
-        check(["cr", "", "", ""], Policy::Random);
-        check(["", "cpu", "mem", "random"], CPU);
-        check(["", "", "mem", "random"], MEMORY);
-        check(["", "", "", "random"], Policy::Random);
-        check(["c", "", "mem", "random"], CPU);
+    fn highest_priority_setting_selects_ranking_policy() {
+        assert_resolved_policy(["", "", "", ""], BALANCED_POLICY);
+        assert_resolved_policy(["c", "", "", ""], CPU_POLICY);
+        assert_resolved_policy(["m", "", "", ""], MEMORY_POLICY);
+        assert_resolved_policy(["cm", "", "", ""], BALANCED_POLICY);
+        assert_resolved_policy(["r", "", "", ""], Policy::Random);
+        assert_resolved_policy(["cr", "", "", ""], Policy::Random);
+        assert_resolved_policy(["", "cpu", "mem", "random"], CPU_POLICY);
+        assert_resolved_policy(["", "", "mem", "random"], MEMORY_POLICY);
+        assert_resolved_policy(["", "", "", "random"], Policy::Random);
+        assert_resolved_policy(["c", "", "mem", "random"], CPU_POLICY);
     }
 
     #[test]
-    fn short_flags_select_classic_sort_key() {
+    fn short_flags_select_peermon_1_sort_order() {
         for sources in [["classic", "", ""], ["", "classic", ""], ["", "", "classic"]] {
             let [flag, environment, file] = sources;
-            check(["", flag, environment, file], classic(ClassicKey::Both));
-            check(["cm", flag, environment, file], classic(ClassicKey::Both));
-            check(["c", flag, environment, file], classic(ClassicKey::Cpu));
-            check(["m", flag, environment, file], classic(ClassicKey::Memory));
-            check(["r", flag, environment, file], Policy::Random);
+            assert_resolved_policy(["", flag, environment, file], classic_policy(ClassicPolicySortKey::Both));
+            assert_resolved_policy(["cm", flag, environment, file], classic_policy(ClassicPolicySortKey::Both));
+            assert_resolved_policy(["c", flag, environment, file], classic_policy(ClassicPolicySortKey::Cpu));
+            assert_resolved_policy(["m", flag, environment, file], classic_policy(ClassicPolicySortKey::Memory));
+            assert_resolved_policy(["r", flag, environment, file], Policy::Random);
         }
     }
 
@@ -179,10 +180,10 @@ mod tests {
             exclude: Some(vec!["file".parse().unwrap()]),
         };
         let environment = Environment::default();
-        let from_file = build_criteria(&ChooseArgs::default(), &environment, &files, STEP_KIB).unwrap();
+        let from_file = build_criteria(&ChooseArgs::default(), &environment, &files, MEMORY_STEP_KIB).unwrap();
         assert_eq!(
             from_file,
-            Criteria {
+            SelectionCriteria {
                 policy: Policy::Balanced { delta: 0.5 },
                 exclude: vec!["file".parse().unwrap()],
                 exclude_self: None,
@@ -196,7 +197,7 @@ mod tests {
             max_age: Some("5".parse().unwrap()),
             ..short_flags("m")
         };
-        let from_flags = build_criteria(&flags, &environment, &files, STEP_KIB).unwrap();
+        let from_flags = build_criteria(&flags, &environment, &files, MEMORY_STEP_KIB).unwrap();
         assert_eq!(from_flags.policy, Policy::Memory { delta_bytes: 9 });
         assert_eq!(from_flags.exclude, ["flag".parse().unwrap()]);
         assert_eq!(from_flags.max_age, Some(Duration::from_secs(5)));

@@ -12,18 +12,18 @@ use crate::client::{DaemonSelector, HostTable};
 use crate::model::{HistoryQuery, HostHistory, HostName, HostState, HostView, NodeId, OptionalFacts};
 
 /// Appends the expired hosts to `table`.
-pub(crate) fn add(query: &HostQuery, table: &mut HostTable) {
-    merge(table, &fetch(&query.settings, &query.daemon).unwrap_or_default());
+pub(crate) fn append_expired_hosts(query: &HostQuery, table: &mut HostTable) {
+    merge_expired_hosts(table, &fetch_expired_hosts(&query.settings, &query.daemon).unwrap_or_default());
 }
 
 /// Appends the hosts in `down` whose names are not in `table`.
-pub(crate) fn merge(table: &mut HostTable, down: &[HostView]) {
+pub(crate) fn merge_expired_hosts(table: &mut HostTable, down: &[HostView]) {
     let mut names: BTreeSet<HostName> = table.hosts.iter().map(|host| host.name.clone()).collect();
     table.hosts.extend(down.iter().filter(|host| names.insert(host.name.clone())).cloned());
 }
 
 /// A row without metrics for each host that the history records as down. `None` if the daemon keeps no history.
-pub(crate) fn fetch(settings: &LoadedSettings, daemon: &DaemonSelector) -> Option<Vec<HostView>> {
+pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSelector) -> Option<Vec<HostView>> {
     let (mut client, mut history, _) =
         settings.request(daemon, |client| client.history(&HistoryQuery::Then(0))).ok()?;
     history.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));

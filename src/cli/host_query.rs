@@ -1,5 +1,5 @@
 //! The steps shared by commands that choose hosts: build a [`HostQuery`] from options and settings, fetch the
-//! [`TableReply`] from the daemon, and rank its hosts.
+//! [`HostTableReply`] from the daemon, and rank its hosts.
 //!
 //! ```text
 //! let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
@@ -16,15 +16,17 @@ use super::console::Console;
 use super::criteria::{self, CriteriaError};
 use super::exit::{Exit, Failure};
 use super::settings::LoadedSettings;
-use crate::cli::render::names::Naming;
-use crate::cli::render::{self, Style};
+use crate::cli::render::names::HostNamingMode;
+use crate::cli::render::{self, ColourStyle};
 use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::closest_match;
 use crate::config::values::{Count, RandomSeed};
 use crate::facts::FIELDS;
 use crate::model::{HistoryQuery, HistoryReply, HostView, NodeId};
 use crate::os::entropy;
-use crate::scheduler::placement::{Criteria, Exclusion, Filter, FilterError, HostPattern, Policy, Ranking, rank};
+use crate::scheduler::placement::{
+    ExclusionReason, Filter, FilterError, HostPattern, Policy, Ranking, SelectionCriteria, rank,
+};
 
 const EXPLAIN_HINT: &str = "add --explain to see why each host is excluded";
 
@@ -39,7 +41,7 @@ pub(crate) struct HostQuery {
     pub min: Option<Count>,
     flags: ChooseArgs,
     /// Lacks `--exclude-self`, which needs this host's id from the daemon.
-    criteria: Criteria,
+    criteria: SelectionCriteria,
     /// `--seed`, or a random number.
     seed: u64,
     /// If set, the hosts that were reserved for this request.
@@ -48,7 +50,7 @@ pub(crate) struct HostQuery {
 
 /// The daemon's reply.
 #[derive(Debug)]
-pub(crate) struct TableReply {
+pub(crate) struct HostTableReply {
     /// The open connection, for reporting placements.
     pub client: Client,
     /// All its hosts.
@@ -110,18 +112,18 @@ impl HostQuery {
     }
 
     /// Fetches the host table and prints its warnings.
-    pub fn fetch_and_warn(&self, console: &Console) -> Result<TableReply, Failure> {
+    pub fn fetch_and_print_warnings(&self, console: &Console) -> Result<HostTableReply, Failure> {
         let reply = self.fetch()?;
         reply.warnings.iter().for_each(|warning| console.warn(warning));
         Ok(reply)
     }
 
     /// Fetches the host table without printing, for commands that poll.
-    pub fn fetch(&self) -> Result<TableReply, Failure> {
+    pub fn fetch(&self) -> Result<HostTableReply, Failure> {
         let (client, table, mut warnings) = self.settings.request(&self.daemon, Client::hosts)?;
         check_filter_names(&self.criteria.filters, &table)?;
         warnings.extend(self.unused_option_warnings(&table));
-        Ok(TableReply { client, table, warnings })
+        Ok(HostTableReply { client, table, warnings })
     }
 
     /// Also accepts hosts whose matching GPUs are busy, so that the request can queue there.
@@ -155,30 +157,30 @@ impl HostQuery {
 
     /// Ranks the hosts of `table`.
     pub fn rank<'a>(&self, table: &'a HostTable) -> Ranking<'a> {
-        let mut ranking = rank(&table.hosts, &self.criteria_for(table), self.seed);
+        let mut ranking = rank(&table.hosts, &self.criteria_for_table(table), self.seed);
         if let Some(reserved_hosts) = &self.reserved_hosts {
-            ranking.exclude(&Exclusion::QueuedBehindOthers, |host| !reserved_hosts.contains(&host.id));
+            ranking.exclude(&ExclusionReason::QueuedBehindOthers, |host| !reserved_hosts.contains(&host.id));
         }
         ranking
     }
 
     /// The unavailable hosts that match the filters, for `--all`.
     pub fn unavailable_hosts<'a>(&self, ranking: &Ranking<'a>, table: &HostTable) -> Vec<&'a HostView> {
-        let criteria = self.criteria_for(table);
+        let criteria = self.criteria_for_table(table);
         let excluded = ranking.excluded.iter().map(|(host, _)| *host);
-        excluded.filter(|host| criteria.filter_exclusion(host).is_none()).collect()
+        excluded.filter(|host| criteria.filter_exclusion_reason(host).is_none()).collect()
     }
 
     /// Whether `host` could become eligible. State, load and GPUs can change, so they are ignored.
-    pub fn could_match(&self, host: &HostView, table: &HostTable) -> bool {
-        let Criteria { exclude, filters, .. } = &self.criteria;
+    pub fn could_become_eligible(&self, host: &HostView, table: &HostTable) -> bool {
+        let SelectionCriteria { exclude, filters, .. } = &self.criteria;
         let is_excluded =
             (self.flags.exclude_self && host.id == table.own) || exclude.iter().any(|name| name.matches(host));
-        !is_excluded && filters.iter().all(|filter| filter.could_match(host))
+        !is_excluded && filters.iter().all(|filter| filter.could_match_when_idle(host))
     }
 
-    fn criteria_for(&self, table: &HostTable) -> Criteria {
-        Criteria { exclude_self: self.flags.exclude_self.then_some(table.own), ..self.criteria.clone() }
+    fn criteria_for_table(&self, table: &HostTable) -> SelectionCriteria {
+        SelectionCriteria { exclude_self: self.flags.exclude_self.then_some(table.own), ..self.criteria.clone() }
     }
 
     /// Adds a built-in condition. Panics if `expression` is invalid.
@@ -192,21 +194,21 @@ impl HostQuery {
     }
 
     /// Excludes all other hosts from later rankings.
-    pub fn limit_to(&mut self, hosts: Vec<NodeId>) {
+    pub fn limit_to_hosts(&mut self, hosts: Vec<NodeId>) {
         self.reserved_hosts = Some(hosts);
     }
 
     /// The output of `--explain`, or an empty string without that option.
-    pub fn explanation(&self, ranking: &Ranking<'_>, naming: Naming) -> String {
+    pub fn explanation(&self, ranking: &Ranking<'_>, naming: HostNamingMode) -> String {
         if !self.flags.explain {
             return String::new();
         }
-        render::explain::ranking(ranking, self.policy(), self.seed, naming, Style::Plain)
+        render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain)
     }
 
     /// A continuation line for each filter condition that excludes available hosts.
     fn explain_filters(&self, table: &HostTable) -> String {
-        let unfiltered = Criteria { filters: Vec::new(), ..self.criteria.clone() };
+        let unfiltered = SelectionCriteria { filters: Vec::new(), ..self.criteria.clone() };
         let available: Vec<&HostView> =
             table.hosts.iter().filter(|host| unfiltered.exclusion_reason(host).is_none()).collect();
         let summaries = self.criteria.filters.iter().flat_map(|filter| filter.mismatch_summaries(&available));
@@ -226,7 +228,7 @@ impl HostQuery {
             .collect();
         let mut warnings = Vec::new();
         if !unknown_hosts.is_empty() {
-            let names = render::fold::fold(unknown_hosts.iter().map(String::as_str));
+            let names = render::fold::fold_host_names(unknown_hosts.iter().map(String::as_str));
             warnings.push(format!("--exclude: unknown host {names}; run 'peermon query --all' to list the hosts"));
         }
         if self.flags.mem_delta.is_some() && !matches!(self.policy(), Policy::Memory { .. }) {
@@ -245,11 +247,16 @@ impl HostQuery {
     ) -> Result<(), Failure> {
         let eligible = ranking.eligible.len();
         let counts = HostCounts { eligible, rows: eligible, min_hosts: 1, requested };
-        self.shortfall_error(&counts, ranking, table).map_or(Ok(()), Err)
+        self.host_shortage_error(&counts, ranking, table).map_or(Ok(()), Err)
     }
 
     /// Like [`Self::check_enough_hosts`], but always requires `requested` hosts.
-    pub fn check_all_hosts(&self, ranking: &Ranking<'_>, table: &HostTable, requested: usize) -> Result<(), Failure> {
+    pub fn require_requested_host_count(
+        &self,
+        ranking: &Ranking<'_>,
+        table: &HostTable,
+        requested: usize,
+    ) -> Result<(), Failure> {
         self.check_enough_hosts(ranking, table, None)?;
         let eligible = ranking.eligible.len();
         if eligible >= requested {
@@ -273,7 +280,12 @@ impl HostQuery {
     }
 
     /// The error to report if too few hosts were found.
-    pub fn shortfall_error(&self, counts: &HostCounts, ranking: &Ranking<'_>, table: &HostTable) -> Option<Failure> {
+    pub fn host_shortage_error(
+        &self,
+        counts: &HostCounts,
+        ranking: &Ranking<'_>,
+        table: &HostTable,
+    ) -> Option<Failure> {
         let HostCounts { eligible, rows, min_hosts, requested } = *counts;
         let min_hosts = self.min.map_or(min_hosts, |Count(min)| min as usize);
         let exclusions = || summarize_exclusions(ranking);
@@ -378,7 +390,7 @@ fn summarize_exclusions(ranking: &Ranking<'_>) -> String {
     if ranking.excluded.is_empty() {
         return (if ranking.eligible.is_empty() { "no hosts are known" } else { "none excluded" }).to_owned();
     }
-    let mut reasons: Vec<&Exclusion> = ranking.excluded.iter().map(|(_, reason)| reason).collect();
+    let mut reasons: Vec<&ExclusionReason> = ranking.excluded.iter().map(|(_, reason)| reason).collect();
     reasons.sort_unstable();
     let groups = reasons.chunk_by(|a, b| a.short_label() == b.short_label());
     let counts: Vec<String> = groups.map(|group| format!("{} {}", group.len(), group[0].short_label())).collect();

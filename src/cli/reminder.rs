@@ -15,15 +15,15 @@ use crate::os::process::privileges;
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
 /// Warns once a day that the network has no key. Stays silent if the time of the warning cannot be saved.
-pub(crate) fn open_network_warning(client: &mut Client, environment: &Environment) -> Option<String> {
-    let stamp_file = environment.state_folder.as_ref()?.join("peermon/told-open");
+pub(crate) fn missing_cluster_key_warning(client: &mut Client, environment: &Environment) -> Option<String> {
+    let last_warning_file = environment.state_folder.as_ref()?.join("peermon/told-open");
     let now = clock::wall_seconds();
-    if !is_due(&stamp_file, now) {
+    if !is_warning_due(&last_warning_file, now) {
         return None;
     }
     let status = client.status().ok().filter(|status| !status.keyed)?;
-    fs::create_dir_all(stamp_file.parent()?)
-        .and_then(|()| atomic_file::write_unsynced(&stamp_file, now.to_string()))
+    fs::create_dir_all(last_warning_file.parent()?)
+        .and_then(|()| atomic_file::write_unsynced(&last_warning_file, now.to_string()))
         .ok()?;
     Some(format!(
         "this network is open: anyone who can reach UDP port {} can join it and send false metrics; \
@@ -33,18 +33,20 @@ pub(crate) fn open_network_warning(client: &mut Client, environment: &Environmen
 }
 
 /// Warns once that some hosts run an older version that reports fewer metrics.
-pub(crate) fn older_hosts_warning(hosts: &[HostView], environment: &Environment) -> Option<String> {
+pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Environment) -> Option<String> {
     let available: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_available()).collect();
     let older_count =
         available.iter().filter(|host| !HostFlags::are_reported_by(host) && Gpus::from_host(host).is_none()).count();
     if older_count == 0 || older_count == available.len() {
         return None;
     }
-    let stamp_file = environment.state_folder.as_ref()?.join("peermon/told-silent");
-    if stamp_file.exists() || !is_due(&stamp_file, clock::wall_seconds()) {
+    let last_warning_file = environment.state_folder.as_ref()?.join("peermon/told-silent");
+    if last_warning_file.exists() || !is_warning_due(&last_warning_file, clock::wall_seconds()) {
         return None;
     }
-    fs::create_dir_all(stamp_file.parent()?).and_then(|()| atomic_file::write_unsynced(&stamp_file, "")).ok()?;
+    fs::create_dir_all(last_warning_file.parent()?)
+        .and_then(|()| atomic_file::write_unsynced(&last_warning_file, ""))
+        .ok()?;
     Some(format!(
         "{older_count} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
         available.len()
@@ -52,9 +54,10 @@ pub(crate) fn older_hosts_warning(hosts: &[HostView], environment: &Environment)
 }
 
 /// Whether a day has passed and this user owns the directory. Under sudo it may belong to another user.
-fn is_due(stamp_file: &Path, now: u64) -> bool {
-    let owner = stamp_file.ancestors().skip(1).find_map(|dir| fs::metadata(dir).ok()).map(|dir| dir.uid());
-    let last_warned: Option<u64> = fs::read_to_string(stamp_file).ok().and_then(|last_warned| last_warned.parse().ok());
+fn is_warning_due(last_warning_file: &Path, now: u64) -> bool {
+    let owner = last_warning_file.ancestors().skip(1).find_map(|dir| fs::metadata(dir).ok()).map(|dir| dir.uid());
+    let last_warned: Option<u64> =
+        fs::read_to_string(last_warning_file).ok().and_then(|last_warned| last_warned.parse().ok());
     // Setting the clock back must not suppress the warning.
     owner == Some(privileges::current_uid())
         && last_warned.is_none_or(|last_warned| now.abs_diff(last_warned) >= SECONDS_PER_DAY)

@@ -2,7 +2,7 @@
 
 use super::host_query::check_filter_names;
 use crate::client::HostTable;
-use crate::facts::{Gpus, Presence, Severity, drain_of};
+use crate::facts::{Gpus, Severity, UserPresence, drain_of};
 use crate::model::parse::pattern::Pattern;
 use crate::model::{HostState, HostView};
 use crate::scheduler::placement::Filter;
@@ -11,7 +11,7 @@ use crate::scheduler::placement::Filter;
 const MAX_FILTER_LENGTH: usize = 500;
 
 /// Text with one of these is always an expression.
-const OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
+const FILTER_OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
 
 /// Whether each host of `table` matches `text`, or a one-line error.
 pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
@@ -19,8 +19,8 @@ pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Re
     if text.chars().count() > MAX_FILTER_LENGTH {
         return Err(format!("the filter is longer than {MAX_FILTER_LENGTH} characters"));
     }
-    if text.contains(OPERATORS) {
-        return evaluate(&parse_expression(text, table)?, table, show_users);
+    if text.contains(FILTER_OPERATORS) {
+        return evaluate_filter(&parse_expression(text, table)?, table, show_users);
     }
     let text_matches = match_text(&text.to_lowercase(), &table.hosts);
     if text_matches.contains(&true) {
@@ -28,13 +28,13 @@ pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Re
     }
     // Expressions such as `failing` and `gpus and not drained` need no operator, and neither does a host list.
     match parse_expression(text, table).or_else(|_| parse_expression(&format!("name == \"{text}\""), table)) {
-        Ok(filter) => evaluate(&filter, table, show_users),
+        Ok(filter) => evaluate_filter(&filter, table, show_users),
         Err(_) => Ok(text_matches),
     }
 }
 
 /// The state in one word.
-pub(crate) fn status(host: &HostView) -> &'static str {
+pub(crate) fn state_label(host: &HostView) -> &'static str {
     match host.state {
         HostState::Suspect | HostState::Left | HostState::Dead => "down",
         HostState::Fresh | HostState::Late if drain_of(host).is_some() => "drained",
@@ -52,7 +52,7 @@ pub(crate) fn match_text(text: &str, hosts: &[HostView]) -> Vec<bool> {
             || pattern
                 .as_ref()
                 .is_some_and(|pattern| pattern.matches(host.name.as_str()) || pattern.matches(host.name.short()))
-            || [status(host), host.state.as_str()].contains(&text)
+            || [state_label(host), host.state.as_str()].contains(&text)
             || Severity::of_host(host).is_some_and(|severity| severity.as_str() == text)
             || host.labels.iter().any(|label| has_text(label.value()))
             || Gpus::from_host(host).is_some_and(|gpus| gpus.list.iter().any(|gpu| has_text(&gpu.model)))
@@ -70,9 +70,9 @@ fn parse_expression(text: &str, table: &HostTable) -> Result<Filter, String> {
     Ok(filter)
 }
 
-fn evaluate(filter: &Filter, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
+fn evaluate_filter(filter: &Filter, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
     // The result of a filter would reveal the hidden value.
-    if !show_users && let Some(field) = Presence::FIELDS.iter().find(|field| filter.uses_field(field)) {
+    if !show_users && let Some(field) = UserPresence::FIELDS.iter().find(|field| filter.uses_field(field)) {
         return Err(format!("'{field}' is hidden on this server"));
     }
     Ok(table.hosts.iter().map(|host| filter.evaluate(host) == Some(true)).collect())

@@ -7,7 +7,7 @@ use super::console::Console;
 use super::demo;
 use super::exit::{Exit, Failure};
 use crate::client::{Client, ClientError, DaemonSelector, NOT_REMEMBERED, Port, SkipReason, fallback_port};
-use crate::config::client::{ClientLayer, read_files};
+use crate::config::client::{DaemonSelectionLayer, read_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{Environment, FileSettings, deployment};
 use crate::os::process::{privileges, processes};
@@ -48,7 +48,7 @@ impl LoadedSettings {
 
     /// The daemon that the options, the environment or the settings name, if any.
     pub fn configured_daemon(&self, args: &ClientArgs) -> Result<Option<DaemonSelector>, Failure> {
-        let flags = ClientLayer { port: args.port, socket: args.socket.clone() };
+        let flags = DaemonSelectionLayer { port: args.port, socket: args.socket.clone() };
         DaemonSelector::configured(flags, &self.environment, &self.files.client).map_err(|error| {
             let variable = error.variable;
             Failure::new(Exit::Usage, error, format_args!("correct or unset {variable}"))
@@ -178,7 +178,7 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
         }
         (DaemonSelector::OfPort(port), Some(deployed_port)) if demo::find_running_socket().is_none() => {
             let selection_hint = match Client::connect(&DaemonSelector::OfPort(deployed_port), &environment) {
-                Ok(_) => deployment::selection_hint(deployed_port),
+                Ok(_) => deployment::port_selection_hint(deployed_port),
                 Err(_) => DEPLOYED_DAEMON_HINT.to_owned(),
             };
             let has_user_config =

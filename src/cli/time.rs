@@ -23,14 +23,14 @@ fn usage_error(error: ValueError) -> Failure {
 }
 
 /// Parses a time in the future and returns it as Unix time.
-pub(crate) fn parse_future(text: &str) -> Result<u64, Failure> {
-    Ok(parse::time::future(text, &now()).map_err(usage_error)?.as_second().unsigned_abs())
+pub(crate) fn parse_future_time(text: &str) -> Result<u64, Failure> {
+    Ok(parse::time::parse_future(text, &now()).map_err(usage_error)?.as_second().unsigned_abs())
 }
 
 /// Parses a time within the history and returns how many seconds ago it was.
 pub(crate) fn parse_seconds_ago(text: &str) -> Result<u64, Failure> {
     let now = now();
-    let time = parse::time::past(text, &now).map_err(usage_error)?;
+    let time = parse::time::parse_past(text, &now).map_err(usage_error)?;
     match now.timestamp().as_second().abs_diff(time.as_second()) {
         seconds_ago @ 0..=MAX_HISTORY_SECONDS => Ok(seconds_ago),
         _ => Err(usage_error(ValueError::with_problem(text, "is too long ago: history covers at most 24 hours"))),

@@ -12,16 +12,16 @@ pub(crate) const TREND_POINTS: usize = 20;
 const TREND_STEP_SECONDS: u64 = 30;
 
 /// The load of each host at one time, as a percentage of its cores.
-type Loads = BTreeMap<HostName, u16>;
+type LoadByHost = BTreeMap<HostName, u16>;
 
 /// Load percentages by host name, oldest first.
-pub(crate) type Trends = BTreeMap<String, [Option<u16>; TREND_POINTS]>;
+pub(crate) type LoadTrendByHost = BTreeMap<String, [Option<u16>; TREND_POINTS]>;
 
 /// The samples fetched so far.
 pub(crate) struct TrendCache {
     started: Instant,
     /// Keyed by the number of the sparkline step.
-    loads: BTreeMap<u64, Loads>,
+    loads: BTreeMap<u64, LoadByHost>,
 }
 
 impl TrendCache {
@@ -30,7 +30,7 @@ impl TrendCache {
     }
 
     /// The recent load of each host, oldest first. Only steps that are not cached are fetched.
-    pub fn fetch(&mut self, query: &HostQuery) -> Result<Trends, Failure> {
+    pub fn fetch(&mut self, query: &HostQuery) -> Result<LoadTrendByHost, Failure> {
         let elapsed = self.started.elapsed().as_secs();
         let first_step = elapsed / TREND_STEP_SECONDS;
         let last_step = first_step + TREND_POINTS as u64 - 1;

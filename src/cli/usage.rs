@@ -19,7 +19,7 @@ pub enum ParseOutcome {
 
 /// Classifies `error`. `command` is the innermost subcommand on the command line, and `path` is its full name.
 #[must_use]
-pub fn classify(error: Error, command: &Command, path: &str) -> ParseOutcome {
+pub fn classify_parse_error(error: Error, command: &Command, path: &str) -> ParseOutcome {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => ParseOutcome::HelpRequested(error),
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => ParseOutcome::NoArguments(error),
@@ -69,12 +69,12 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
         ErrorKind::InvalidSubcommand => {
             let visible = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
             let names = visible.flat_map(Command::get_name_and_visible_aliases).collect();
-            suggest(&context(ContextKind::InvalidSubcommand).unwrap_or_default(), names).map(str::to_owned)
+            suggest_similar_name(&context(ContextKind::InvalidSubcommand).unwrap_or_default(), names).map(str::to_owned)
         }
         ErrorKind::UnknownArgument => argument.strip_prefix("--").and_then(|input| {
             let visible = command.get_arguments().filter(|option| !option.is_hide_set());
             let names = visible.filter_map(Arg::get_long).chain(["help"]).collect();
-            suggest(input, names).map(|name| format!("--{name}"))
+            suggest_similar_name(input, names).map(|name| format!("--{name}"))
         }),
         _ => context(ContextKind::SuggestedValue),
     };
@@ -87,7 +87,7 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
 }
 
 /// The name that `typed` abbreviates or misspells. Stricter than clap, which suggests `--port` for `--sort`.
-fn suggest<'a>(input: &str, mut names: Vec<&'a str>) -> Option<&'a str> {
+fn suggest_similar_name<'a>(input: &str, mut names: Vec<&'a str>) -> Option<&'a str> {
     let input = input.to_lowercase();
     names.retain(|name| name.chars().next() == input.chars().next());
     if let [only_match] = names.iter().filter(|name| name.starts_with(&input)).collect::<Vec<_>>()[..] {

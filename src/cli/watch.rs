@@ -21,7 +21,7 @@ pub struct RenderedOutput {
     /// Warnings for stderr.
     pub warnings: Vec<String>,
     /// The error to report if the result is incomplete. The text is still printed.
-    pub shortfall: Option<Failure>,
+    pub incomplete_result_error: Option<Failure>,
 }
 
 /// The assumed height of a terminal whose size is unknown.
@@ -33,7 +33,7 @@ pub fn print_once(render: impl Fn() -> Result<RenderedOutput, Failure>, console:
     output.warnings.iter().for_each(|warning| console.warn(warning));
     console.print_stderr(&output.explanation);
     console.print(&output.text)?;
-    output.shortfall.map_or(Ok(Exit::Success), Err)
+    output.incomplete_result_error.map_or(Ok(Exit::Success), Err)
 }
 
 /// Prints a result every `interval` until interrupted. Only a failure of the first query is fatal.
@@ -65,7 +65,9 @@ pub fn write_to_file(
     loop {
         let output = render().or_else(|failure| match interval {
             // After the first result, wait for the daemon to return.
-            Some(_) if has_succeeded => Ok(RenderedOutput { shortfall: Some(failure), ..RenderedOutput::default() }),
+            Some(_) if has_succeeded => {
+                Ok(RenderedOutput { incomplete_result_error: Some(failure), ..RenderedOutput::default() })
+            }
             _ => Err(failure),
         })?;
         has_succeeded = true;
@@ -78,12 +80,12 @@ pub fn write_to_file(
         }
         match interval {
             Some(interval) => {
-                screen.print_diagnostics(output.warnings, output.shortfall, console);
+                screen.print_diagnostics(output.warnings, output.incomplete_result_error, console);
                 thread::sleep(interval);
             }
             None => {
                 output.warnings.iter().for_each(|warning| console.warn(warning));
-                return output.shortfall.map_or(Ok(Exit::Success), Err);
+                return output.incomplete_result_error.map_or(Ok(Exit::Success), Err);
             }
         }
     }
@@ -105,13 +107,13 @@ impl Screen {
     }
 
     fn show(&mut self, output: RenderedOutput, console: &Console) -> Result<(), Failure> {
-        let RenderedOutput { text, explanation, warnings, shortfall } = output;
+        let RenderedOutput { text, explanation, warnings, incomplete_result_error } = output;
         if self.is_terminal {
             let mut notes = warnings;
-            notes.extend(shortfall.map(|failure| failure.message));
+            notes.extend(incomplete_result_error.map(|failure| failure.message));
             self.draw(&(explanation + &text), &notes, console)
         } else {
-            self.print_diagnostics(warnings, shortfall, console);
+            self.print_diagnostics(warnings, incomplete_result_error, console);
             console.print_stderr(&explanation);
             console.print(&text)
         }
@@ -168,7 +170,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check_frame(text: &str, notes: &[&str], height: usize, expected: &[&str]) {
+    fn assert_rendered_frame(text: &str, notes: &[&str], height: usize, expected: &[&str]) {
         let notes: Vec<String> = notes.iter().map(ToString::to_string).collect();
         let rendered = render_frame(text, &notes, height);
         let body = rendered.strip_prefix("\x1b[H\x1b[?7l").unwrap().strip_suffix("\x1b[J\x1b[?7h").unwrap();
@@ -178,12 +180,12 @@ mod tests {
     }
 
     #[test]
-    fn frame_is_truncated_to_terminal_height() {
-        check_frame("a\nb\nc\n", &[], 24, &["a", "b", "c"]);
-        check_frame("a\nb\nc\n", &[], 4, &["a", "b", "c"]);
-        check_frame("a\nb\nc\nd\n", &[], 4, &["a", "b", "(2 more)"]);
-        check_frame("a\nb\nc\n", &["note"], 4, &["a", "(2 more)", "note"]);
-        check_frame("", &["gone"], 24, &["gone"]);
-        check_frame("a\nb\n", &["note"], 1, &["(2 more)", "note"]);
+    fn watch_output_is_truncated_to_terminal_height() {
+        assert_rendered_frame("a\nb\nc\n", &[], 24, &["a", "b", "c"]);
+        assert_rendered_frame("a\nb\nc\n", &[], 4, &["a", "b", "c"]);
+        assert_rendered_frame("a\nb\nc\nd\n", &[], 4, &["a", "b", "(2 more)"]);
+        assert_rendered_frame("a\nb\nc\n", &["note"], 4, &["a", "(2 more)", "note"]);
+        assert_rendered_frame("", &["gone"], 24, &["gone"]);
+        assert_rendered_frame("a\nb\n", &["note"], 1, &["(2 more)", "note"]);
     }
 }

@@ -5,7 +5,7 @@ pub use super::{
     DaemonEndpoint as Candidate, DaemonLocation as Place, DaemonSelector as Daemon,
     EXCHANGE_TIMEOUT as EXCHANGE_PATIENCE, SkipReason as PassedOver,
 };
-use crate::config::client::{ClientLayer, VariableError};
+use crate::config::client::{DaemonSelectionLayer, EnvVariableError};
 use crate::config::{Environment, file};
 use crate::model::{HistoryQuery, HistoryReply};
 
@@ -26,7 +26,11 @@ impl Client {
 
 #[doc(hidden)]
 impl Daemon {
-    pub fn settle(flags: ClientLayer, environment: &Environment, files: &file::Client) -> Result<Self, VariableError> {
+    pub fn settle(
+        flags: DaemonSelectionLayer,
+        environment: &Environment,
+        files: &file::Client,
+    ) -> Result<Self, EnvVariableError> {
         Self::resolve(flags, environment, files)
     }
 }

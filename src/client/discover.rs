@@ -115,7 +115,7 @@ fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> 
             attempts.push(Attempt { at: candidate, why: reason });
             continue;
         }
-        match dial(&candidate, timeout).and_then(|peer| Ok((check_trusted(&peer.uids()?), peer))) {
+        match open_connection(&candidate, timeout).and_then(|peer| Ok((check_uids_trusted(&peer.peer_uids()?), peer))) {
             Ok((Ok(()), peer)) => {
                 attempts.retain(|attempt: &Attempt| attempt.why.is_untrusted());
                 return Ok(Client { peer, daemon: candidate, skipped_listeners: attempts });
@@ -136,7 +136,7 @@ fn untrusted_dir_owner(candidate: &DaemonEndpoint) -> Option<SkipReason> {
     let DaemonEndpoint::Unix(socket) = candidate else { return None };
     let exists = fs::symlink_metadata(socket).is_ok();
     let dir = fs::symlink_metadata(socket.parent()?).ok().filter(|_| exists)?;
-    check_trusted(&[dir.uid()]).err()
+    check_uids_trusted(&[dir.uid()]).err()
 }
 
 /// Connects to `location` without a trust check.
@@ -154,7 +154,7 @@ fn connect_unchecked(location: &DaemonLocation, timeout: Duration) -> Result<Cli
     };
     let mut attempts = Vec::new();
     for candidate in candidates {
-        match dial(&candidate, timeout) {
+        match open_connection(&candidate, timeout) {
             Ok(peer) => return Ok(Client { peer, daemon: candidate, skipped_listeners: Vec::new() }),
             Err(error) => attempts.push(Attempt { at: candidate, why: SkipReason::Io(error) }),
         }
@@ -162,7 +162,7 @@ fn connect_unchecked(location: &DaemonLocation, timeout: Duration) -> Result<Cli
     Err(ClientError::NoDaemon(attempts))
 }
 
-fn dial(candidate: &DaemonEndpoint, timeout: Duration) -> io::Result<PeerConnection> {
+fn open_connection(candidate: &DaemonEndpoint, timeout: Duration) -> io::Result<PeerConnection> {
     match candidate {
         DaemonEndpoint::Unix(path) => PeerConnection::connect_unix(path, timeout),
         DaemonEndpoint::Tcp(address) => PeerConnection::connect_tcp(*address, timeout),
@@ -171,7 +171,7 @@ fn dial(candidate: &DaemonEndpoint, timeout: Duration) -> io::Result<PeerConnect
 
 /// Checks that `uids` is not empty and holds only trusted users. User `peermon` is looked up last, because the name
 /// service can be slow.
-pub(super) fn check_trusted(uids: &[u32]) -> Result<(), SkipReason> {
+pub(super) fn check_uids_trusted(uids: &[u32]) -> Result<(), SkipReason> {
     let is_root_or_current = |uid: &u32| *uid == 0 || *uid == privileges::current_uid();
     let is_service_user = |uid: u32| privileges::daemon_account().is_some_and(|account| account.uid == uid);
     match uids.iter().copied().find(|uid| !is_root_or_current(uid) && !is_service_user(*uid)) {

@@ -24,7 +24,7 @@ use std::io;
 use std::time::Duration;
 
 use crate::config::Environment;
-use crate::config::client::{ClientLayer, read_files};
+use crate::config::client::{DaemonSelectionLayer, read_files};
 use crate::model::{
     Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, NodeId, OptionalFacts, Timestamp,
     is_advertisable,
@@ -103,7 +103,7 @@ impl Client {
     pub fn find() -> Result<Self, ClientError> {
         let environment = Environment::of_process();
         let (settings, _) = read_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;
-        let daemon = DaemonSelector::configured(ClientLayer::default(), &environment, &settings.client)
+        let daemon = DaemonSelector::configured(DaemonSelectionLayer::default(), &environment, &settings.client)
             .map_err(|error| ClientError::Settings(error.to_string()))?;
         let daemon = daemon.or_else(|| fallback_port(&environment).map(DaemonSelector::OfPort));
         Self::connect(&daemon.unwrap_or_default(), &environment)
@@ -204,7 +204,7 @@ impl Client {
     /// [`Daemon::At`] does not check this.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
-        self.peer.uids().is_ok_and(|uids| discover::check_trusted(&uids).is_ok())
+        self.peer.peer_uids().is_ok_and(|uids| discover::check_uids_trusted(&uids).is_ok())
     }
 
     /// Returns the untrusted listeners that were skipped during discovery. They may be impersonating the daemon.

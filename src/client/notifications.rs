@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::{Client, ClientError, DaemonSelector};
 use crate::config::Environment;
-use crate::model::reservation::Topic;
+use crate::model::reservation::SubscriptionTopic;
 use crate::os::clock;
 use crate::wire::client::{Reply, Request, encode_reply};
 
 /// Longer than the daemon keeps a silent connection, so that only a hung daemon reaches it.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Minimum time between two connection attempts.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,8 +24,8 @@ pub(crate) fn on_sample_request(
     thread::spawn(move || {
         loop {
             let next_attempt = clock::now().after(RECONNECT_INTERVAL);
-            if let Ok(mut subscription) = Subscription::open(&daemon, &environment, Topic::Sample) {
-                while subscription.wait(SILENCE_MAX).is_ok_and(|has_event| has_event) {
+            if let Ok(mut subscription) = Subscription::open(&daemon, &environment, SubscriptionTopic::Sample) {
+                while subscription.wait(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
                     wake();
                 }
             }
@@ -39,7 +39,11 @@ pub(crate) fn on_sample_request(
 pub(crate) struct Subscription(Client);
 
 impl Subscription {
-    pub fn open(daemon: &DaemonSelector, environment: &Environment, topic: Topic) -> Result<Self, ClientError> {
+    pub fn open(
+        daemon: &DaemonSelector,
+        environment: &Environment,
+        topic: SubscriptionTopic,
+    ) -> Result<Self, ClientError> {
         let mut client = Client::connect(daemon, environment)?;
         match client.exchange(&Request::Subscribe(topic))? {
             Reply::Ack => Ok(Self(client)),

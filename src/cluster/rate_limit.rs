@@ -50,7 +50,7 @@ impl TokenBucket {
     }
 
     /// When the next token is available.
-    pub fn ready_at(&self) -> Timestamp {
+    pub fn next_token_time(&self) -> Timestamp {
         if self.tokens > 0 { self.refilled_at } else { self.refilled_at.after(self.refill_interval) }
     }
 
@@ -73,13 +73,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn allows_burst_then_one_token_per_interval() {
+    fn bucket_allows_burst_then_one_token_per_interval() {
         let start = Timestamp::ZERO;
         let at_millis = |millis| start.after(Duration::from_millis(millis));
         let mut bucket = TokenBucket::new(start, 3, Duration::from_millis(500));
         assert!((0..3).all(|_| bucket.try_take(start)));
         assert!(!bucket.try_take(at_millis(499)));
-        assert_eq!(bucket.ready_at(), at_millis(500));
+        assert_eq!(bucket.next_token_time(), at_millis(500));
         assert!(bucket.try_take(at_millis(500)));
         assert!(!bucket.try_take(at_millis(900)));
         assert!(bucket.try_take(at_millis(1000)));

@@ -2,14 +2,14 @@
 
 use clap::Command;
 
-/// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION`].
-const GROUPS: [(&str, &[&str]); 3] = [
+/// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION_HEADING`].
+const COMMAND_GROUPS: [(&str, &[&str]); 3] = [
     ("Everyday use", &["top", "query", "gpus", "show", "status", "history", "events", "demo"]),
     ("Running work", &["ssh", "run", "workers", "mpigen", "ssh-config", "connect"]),
     ("Integrations", &["serve", "dns-update", "inventory", "completions"]),
 ];
 
-const ADMINISTRATION: &str = "Administration";
+const ADMINISTRATION_HEADING: &str = "Administration";
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon top", "Watch the load of all hosts"),
@@ -29,9 +29,10 @@ pub(super) fn with_grouped_help(command: Command) -> Command {
     let (heading, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
     let visible = || command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).map(Command::get_name);
     let width = visible().map(str::len).max().unwrap_or(0);
-    let ungrouped: Vec<&str> = visible().filter(|name| GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
+    let ungrouped: Vec<&str> =
+        visible().filter(|name| COMMAND_GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
-    for (title, names) in GROUPS.into_iter().chain([(ADMINISTRATION, &ungrouped[..])]) {
+    for (title, names) in COMMAND_GROUPS.into_iter().chain([(ADMINISTRATION_HEADING, &ungrouped[..])]) {
         template += &format!("\n{heading}{title}:{heading:#}\n");
         for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let about = subcommand.get_about().unwrap_or_default();

@@ -128,8 +128,8 @@ impl Invocation {
         let unknown_name = (program.is_none() && is_option && !is_standalone).then(|| name.to_owned());
         let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_name };
         invocation.expand_help_command();
-        if invocation.is_placement_command() {
-            invocation.expand_ips_option();
+        if invocation.is_ssh_or_mpigen_command() {
+            invocation.expand_legacy_ips_option();
         }
         invocation
     }
@@ -151,7 +151,7 @@ impl Invocation {
     }
 
     /// Whether the command is `ssh` or `mpigen`, under any program name.
-    fn is_placement_command(&self) -> bool {
+    fn is_ssh_or_mpigen_command(&self) -> bool {
         let subcommand = self.arguments.first().and_then(|first| first.to_str());
         self.program != Program::Peermon || matches!(subcommand, Some("ssh" | "mpigen"))
     }
@@ -172,7 +172,7 @@ impl Invocation {
     }
 
     /// `-ips`, from PeerMon 1.1's DNS recipe, means `-i -I`.
-    fn expand_ips_option(&mut self) {
+    fn expand_legacy_ips_option(&mut self) {
         let end = self.arguments.iter().position(|argument| argument == "--").unwrap_or(self.arguments.len());
         if let Some(index) = self.arguments[..end].iter().position(|argument| argument == "-ips" || argument == "--ips")
         {
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(command_line: &str, program: Program, arguments: &str) {
+    fn assert_invocation(command_line: &str, program: Program, arguments: &str) {
         let split_args = |text: &str| text.split_whitespace().map(OsString::from).collect::<Vec<_>>();
         let invocation = Invocation::from_argv(split_args(command_line));
         assert_eq!((invocation.program, invocation.arguments), (program, split_args(arguments)), "{command_line}");
@@ -248,18 +248,18 @@ mod tests {
     }
 
     #[test]
-    fn program_name_selects_command_ignoring_case() {
-        check("peermon query -n 1", Program::Peermon, "query -n 1");
-        check("/usr/bin/smarterSSH -v", Program::SmarterSsh, "-v");
-        check("smarterssh", Program::SmarterSsh, "");
-        check("./AUTOMPIGEN -h", Program::AutoMpigen, "-h");
-        check("smarterSSH.py -n 3", Program::SmarterSsh, "-n 3");
-        check("AutoMPIgen.PY hosts", Program::AutoMpigen, "hosts");
-        check("peermon.py -p 1288", Program::Peermon, "daemon -p 1288");
-        check("peermon-2.0 query", Program::Peermon, "query");
-        check("foo --version", Program::Peermon, "--version");
-        check("", Program::Peermon, "");
-        check("/etc/ansible/peermon-inventory --list", Program::Peermon, "inventory --list");
+    fn executable_name_selects_command_ignoring_case() {
+        assert_invocation("peermon query -n 1", Program::Peermon, "query -n 1");
+        assert_invocation("/usr/bin/smarterSSH -v", Program::SmarterSsh, "-v");
+        assert_invocation("smarterssh", Program::SmarterSsh, "");
+        assert_invocation("./AUTOMPIGEN -h", Program::AutoMpigen, "-h");
+        assert_invocation("smarterSSH.py -n 3", Program::SmarterSsh, "-n 3");
+        assert_invocation("AutoMPIgen.PY hosts", Program::AutoMpigen, "hosts");
+        assert_invocation("peermon.py -p 1288", Program::Peermon, "daemon -p 1288");
+        assert_invocation("peermon-2.0 query", Program::Peermon, "query");
+        assert_invocation("foo --version", Program::Peermon, "--version");
+        assert_invocation("", Program::Peermon, "");
+        assert_invocation("/etc/ansible/peermon-inventory --list", Program::Peermon, "inventory --list");
     }
 
     #[test]
@@ -274,32 +274,32 @@ mod tests {
 
     #[test]
     fn help_subcommand_expands_to_help_flag() {
-        check("peermon help", Program::Peermon, "--help");
-        check("peermon help ssh", Program::Peermon, "ssh --help");
-        check("peermon help net up", Program::Peermon, "net up --help");
-        check("peermon help smarterSSH", Program::SmarterSsh, "--help");
-        check("peermon help autompigen", Program::AutoMpigen, "--help");
-        check("peermon help peermon", Program::Peermon, "--help");
-        check("peermon help --help", Program::Peermon, "--help");
-        check("smarterSSH help", Program::SmarterSsh, "--help");
-        check("autoMPIgen help", Program::AutoMpigen, "--help");
-        check("autoMPIgen -n 3 help", Program::AutoMpigen, "-n 3 help");
+        assert_invocation("peermon help", Program::Peermon, "--help");
+        assert_invocation("peermon help ssh", Program::Peermon, "ssh --help");
+        assert_invocation("peermon help net up", Program::Peermon, "net up --help");
+        assert_invocation("peermon help smarterSSH", Program::SmarterSsh, "--help");
+        assert_invocation("peermon help autompigen", Program::AutoMpigen, "--help");
+        assert_invocation("peermon help peermon", Program::Peermon, "--help");
+        assert_invocation("peermon help --help", Program::Peermon, "--help");
+        assert_invocation("smarterSSH help", Program::SmarterSsh, "--help");
+        assert_invocation("autoMPIgen help", Program::AutoMpigen, "--help");
+        assert_invocation("autoMPIgen -n 3 help", Program::AutoMpigen, "-n 3 help");
     }
 
     #[test]
     fn legacy_ips_option_lists_addresses() {
-        check("smarterSSH -ips -n 5", Program::SmarterSsh, "-i -I -n 5");
-        check("peermon mpigen --ips", Program::Peermon, "mpigen -i -I");
-        check("peermon ssh -- echo -ips", Program::Peermon, "ssh -- echo -ips");
+        assert_invocation("smarterSSH -ips -n 5", Program::SmarterSsh, "-i -I -n 5");
+        assert_invocation("peermon mpigen --ips", Program::Peermon, "mpigen -i -I");
+        assert_invocation("peermon ssh -- echo -ips", Program::Peermon, "ssh -- echo -ips");
     }
 
     #[test]
     fn options_without_subcommand_start_daemon() {
-        check("peermon -p 1288 -c", Program::Peermon, "daemon -p 1288 -c");
-        check("peermon --detach", Program::Peermon, "daemon --detach");
-        check("peermon -v -c", Program::Peermon, "daemon -v -c");
+        assert_invocation("peermon -p 1288 -c", Program::Peermon, "daemon -p 1288 -c");
+        assert_invocation("peermon --detach", Program::Peermon, "daemon --detach");
+        assert_invocation("peermon -v -c", Program::Peermon, "daemon -v -c");
         for option in STANDALONE_OPTIONS {
-            check(&format!("peermon {option}"), Program::Peermon, option);
+            assert_invocation(&format!("peermon {option}"), Program::Peermon, option);
         }
     }
 }

@@ -51,7 +51,7 @@ pub use crate::cli::console::{Console, install_panic_hook};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::usage;
 use crate::commands::invocation::Invocation;
-pub use crate::dashboard::tui::screen::KEYS as TOP_KEYS;
+pub use crate::dashboard::tui::screen::KEY_HELP as TOP_KEYS;
 use args::Command;
 use query::monitoring;
 
@@ -65,7 +65,7 @@ pub fn main() -> ExitCode {
     let result = match invocation.parse() {
         _ if invocation.unknown_name.is_some() => Err(unknown_name_error(&invocation)),
         Ok(command) => {
-            failed_starts = daemon::failed_starts(&command);
+            failed_starts = daemon::failed_start_tracker(&command);
             run(command, &console)
         }
         Err(error) => handle_parse_error(error, &invocation, &console),
@@ -139,11 +139,11 @@ fn is_check_limit_option(arg: &OsString) -> bool {
 /// Prints help or the version, or returns the usage error.
 fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
     let (command, path) = invocation.innermost_command();
-    match usage::classify(error, &command, &path) {
+    match usage::classify_parse_error(error, &command, &path) {
         usage::ParseOutcome::HelpRequested(help) => {
             let help = match console.style() {
-                crate::cli::render::Style::Colour => help.render().ansi().to_string(),
-                crate::cli::render::Style::Plain => help.render().to_string(),
+                crate::cli::render::ColourStyle::Colour => help.render().ansi().to_string(),
+                crate::cli::render::ColourStyle::Plain => help.render().to_string(),
             };
             console.print(&help)?;
             Ok(Exit::Success)
@@ -159,7 +159,7 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
             monitoring::report_usage_error(&failure, console)
         }
         usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(is_check_limit_option) => {
-            Err(failure.with_limit_exit_code())
+            Err(failure.with_general_failure_exit_code())
         }
         usage::ParseOutcome::UsageError(failure) => Err(failure),
     }

@@ -63,14 +63,14 @@ impl fmt::Display for DaemonLocation {
 
 /// The daemon selection from one source: flags, environment or file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientLayer {
+pub struct DaemonSelectionLayer {
     /// The client port.
     pub port: Option<Port>,
     /// An explicit address, which overrides the port.
     pub socket: Option<DaemonLocation>,
 }
 
-impl ClientLayer {
+impl DaemonSelectionLayer {
     fn daemon(self) -> Option<DaemonSelector> {
         self.socket.map(DaemonSelector::At).or(self.port.map(DaemonSelector::OfPort))
     }
@@ -79,7 +79,7 @@ impl ClientLayer {
 /// An environment variable has an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{error} ({variable})")]
-pub struct VariableError {
+pub struct EnvVariableError {
     /// Its name.
     pub variable: &'static str,
     /// What is wrong with it.
@@ -87,17 +87,17 @@ pub struct VariableError {
 }
 
 /// The value in an environment variable.
-pub fn parse_variable<T: FromStr<Err = ValueError>>(
+pub fn parse_env_variable<T: FromStr<Err = ValueError>>(
     variable: &'static str,
     value: Option<&OsStr>,
-) -> Result<Option<T>, VariableError> {
-    let parse = |value: &OsStr| value.to_string_lossy().parse().map_err(|error| VariableError { variable, error });
+) -> Result<Option<T>, EnvVariableError> {
+    let parse = |value: &OsStr| value.to_string_lossy().parse().map_err(|error| EnvVariableError { variable, error });
     value.map(parse).transpose()
 }
 
 impl DaemonSelector {
     /// Whether anything shows that this daemon is installed or has been running: a configuration or a socket directory.
-    pub(crate) fn has_traces(&self, environment: &Environment) -> bool {
+    pub(crate) fn appears_installed(&self, environment: &Environment) -> bool {
         let has_directory = |file: &std::path::Path| file.parent().is_some_and(std::path::Path::exists);
         match self {
             Self::At(DaemonLocation::Socket(path)) => path.exists(),
@@ -115,24 +115,28 @@ impl DaemonSelector {
     }
 
     /// Selects the daemon from the flags, the environment, the settings files or the default, in that order.
-    pub fn resolve(flags: ClientLayer, environment: &Environment, files: &file::Client) -> Result<Self, VariableError> {
+    pub fn resolve(
+        flags: DaemonSelectionLayer,
+        environment: &Environment,
+        files: &file::Client,
+    ) -> Result<Self, EnvVariableError> {
         Ok(Self::configured(flags, environment, files)?.unwrap_or_default())
     }
 
     /// Like [`Self::resolve`], but `None` if no source names a daemon.
     pub(crate) fn configured(
-        flags: ClientLayer,
+        flags: DaemonSelectionLayer,
         environment: &Environment,
         files: &file::Client,
-    ) -> Result<Option<Self>, VariableError> {
+    ) -> Result<Option<Self>, EnvVariableError> {
         if let Some(daemon) = flags.daemon() {
             return Ok(Some(daemon));
         }
-        let environment = ClientLayer {
-            port: parse_variable("PEERMON_CLIENT_PORT", environment.client_port.as_deref())?,
-            socket: parse_variable("PEERMON_SOCKET", environment.socket.as_deref())?,
+        let environment = DaemonSelectionLayer {
+            port: parse_env_variable("PEERMON_CLIENT_PORT", environment.client_port.as_deref())?,
+            socket: parse_env_variable("PEERMON_SOCKET", environment.socket.as_deref())?,
         };
-        let files = ClientLayer { port: files.port, socket: files.socket.clone() };
+        let files = DaemonSelectionLayer { port: files.port, socket: files.socket.clone() };
         Ok(environment.daemon().or(files.daemon()))
     }
 }
@@ -163,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn flags_override_environment_override_files() {
+    fn precedence_is_flags_then_environment_then_files() {
         let flags = [
-            ClientLayer::default(),
-            ClientLayer { port: port("1"), socket: None },
-            ClientLayer { port: port("1"), socket: socket("/f") },
+            DaemonSelectionLayer::default(),
+            DaemonSelectionLayer { port: port("1"), socket: None },
+            DaemonSelectionLayer { port: port("1"), socket: socket("/f") },
         ];
         let environments = [
             Environment::default(),
@@ -198,18 +202,18 @@ mod tests {
     }
 
     #[test]
-    fn invalid_variable_is_named_in_error() {
+    fn invalid_environment_variable_is_named_in_error() {
         let environment = Environment { client_port: Some("70000".into()), ..Environment::default() };
-        let error = DaemonSelector::resolve(ClientLayer::default(), &environment, &file::Client::default())
+        let error = DaemonSelector::resolve(DaemonSelectionLayer::default(), &environment, &file::Client::default())
             .expect_err("the port is out of range");
         assert_eq!(error.to_string(), "'70000' is not a port (1 to 65534) (PEERMON_CLIENT_PORT)");
         // Sources with lower precedence are not even parsed.
-        let flags = ClientLayer { port: port("1990"), socket: None };
+        let flags = DaemonSelectionLayer { port: port("1990"), socket: None };
         assert!(DaemonSelector::resolve(flags, &environment, &file::Client::default()).is_ok());
     }
 
     #[test]
-    fn parses_socket_path_or_host_and_port() {
+    fn daemon_location_parses_socket_path_or_host_and_port() {
         let path = |text: &str| DaemonLocation::Socket(text.into());
         assert_eq!("/run/a:b.sock".parse(), Ok(path("/run/a:b.sock")));
         assert_eq!("1981.sock".parse(), Ok(path("1981.sock")));

@@ -9,7 +9,7 @@ use super::file::{FileSettings, SettingsFileError};
 use super::lines::FileWarning;
 use super::paths::{DaemonPaths, DaemonScope, Environment};
 use super::sense::{ConsoleSetting, EnabledChecks, HistoryHours};
-use super::values::{Count, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Port, ValueError};
+use super::values::{Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Port, ValueError};
 use crate::facts::ConsolePolicy;
 use crate::model::{HostName, Label};
 
@@ -40,7 +40,7 @@ impl FileSource {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DaemonSettings {
     /// Whether it is the system daemon or a private one.
-    pub realm: DaemonScope,
+    pub scope: DaemonScope,
     /// The gossip port. The next port is used too.
     pub port: Port,
     /// The client port, which identifies the network on this host.
@@ -62,13 +62,13 @@ pub struct DaemonSettings {
     /// Whether to refuse to start without a key.
     pub require_key: bool,
     /// Whether to sign this host's records.
-    pub authentic: bool,
+    pub signs_records: bool,
     /// Whether to search DNS for peers if no seed hosts are listed.
     pub discovery: bool,
     /// The network's name.
     pub network: NetworkName,
     /// Largest UDP payload.
-    pub max_datagram: MaxDatagram,
+    pub max_datagram: MaxDatagramSize,
     /// The name to advertise instead of the host name.
     pub name: Option<HostName>,
     /// The address to advertise.
@@ -93,7 +93,7 @@ pub struct DaemonSettings {
     /// Whether the history records user counts.
     pub history_records_users: bool,
     /// Whether any built-in health check is enabled.
-    pub has_checks: bool,
+    pub has_health_checks: bool,
     /// The log level.
     pub log: LogLevel,
     /// Doubtful values in the settings file, for the log.
@@ -142,7 +142,7 @@ pub struct DaemonConfigSources {
     /// The command-line options.
     pub flags: FileSettings,
     /// Whether `-u` was given.
-    pub realm: DaemonScope,
+    pub scope: DaemonScope,
     /// The process environment.
     pub environment: Environment,
 }
@@ -157,7 +157,7 @@ impl DaemonConfigSources {
 
     /// The default paths of the daemon's files.
     pub fn paths(&self) -> Result<DaemonPaths, DaemonSettingsError> {
-        DaemonPaths::for_scope(self.realm, &self.environment).ok_or(DaemonSettingsError::NoConfigDir)
+        DaemonPaths::for_scope(self.scope, &self.environment).ok_or(DaemonSettingsError::NoConfigDir)
     }
 
     /// Merges the settings, given the file's contents and its unknown keys.
@@ -187,7 +187,7 @@ impl DaemonConfigSources {
             (None, None) | (Some(_), Some(_)) => (host.advertise, host.interface),
         };
         Ok(DaemonSettings {
-            realm: self.realm,
+            scope: self.scope,
             port: gossip.port.unwrap_or(Port::GOSSIP),
             client_port: client.port.unwrap_or(Port::CLIENT),
             tcp: client.tcp.unwrap_or(true),
@@ -198,10 +198,10 @@ impl DaemonConfigSources {
             valid_ips: FileSource::new(gossip.valid_ips, paths.valid_ips),
             key: FileSource::new(gossip.key_file, paths.key),
             require_key: gossip.require_key.unwrap_or(false),
-            authentic: gossip.authentic.unwrap_or(true),
+            signs_records: gossip.authentic.unwrap_or(true),
             discovery: gossip.discovery.unwrap_or(true),
             network: gossip.network.unwrap_or_default(),
-            max_datagram: gossip.max_datagram.unwrap_or(MaxDatagram::DEFAULT),
+            max_datagram: gossip.max_datagram.unwrap_or(MaxDatagramSize::DEFAULT),
             name: host.name,
             advertise,
             interface,
@@ -216,7 +216,7 @@ impl DaemonConfigSources {
             },
             history_hours: history.hours.map_or(HistoryHours::MAX, |HistoryHours(hours)| hours),
             history_records_users: history.people.unwrap_or(false),
-            has_checks: sense.checks.as_ref().is_some_and(EnabledChecks::is_any_enabled),
+            has_health_checks: sense.checks.as_ref().is_some_and(EnabledChecks::is_any_enabled),
             monitored_dirs: sense
                 .paths
                 .unwrap_or_default()
@@ -248,11 +248,11 @@ mod tests {
         fs::create_dir(dir.path().join("peermon")).unwrap();
         fs::write(dir.path().join("peermon/peermon.toml"), file).unwrap();
         let environment = Environment { config_folder: Some(dir.path().into()), ..Environment::default() };
-        (dir, DaemonConfigSources { flags, realm: DaemonScope::User, environment })
+        (dir, DaemonConfigSources { flags, scope: DaemonScope::User, environment })
     }
 
     #[test]
-    fn flag_overrides_file_overrides_default() {
+    fn precedence_is_flag_then_file_then_default() {
         let mut flags = FileSettings::default();
         flags.gossip.port = Some("1300".parse().unwrap());
         let (dir, source) = source("[gossip]\nport = 1400\ninterval = 5\nmachines = \"m\"\n", flags);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_key_is_rejected() {
+    fn unknown_settings_key_is_rejected() {
         let (_dir, source) = source("[gossip]\nprot = 1\n", FileSettings::default());
         let message = source.read().unwrap_err().to_string();
         assert!(

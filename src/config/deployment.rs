@@ -8,21 +8,21 @@ use super::values::Port;
 use crate::os::process::privileges;
 
 /// The deployment's directory, relative to the XDG data directory.
-pub const DIRECTORY: &str = "peermon/net";
+pub const DEPLOYMENT_DIRECTORY: &str = "peermon/net";
 
-/// The file in [`DIRECTORY`] that holds the hosts and ports, on the machine that ran `net up`.
+/// The file in [`DEPLOYMENT_DIRECTORY`] that holds the hosts and ports, on the machine that ran `net up`.
 pub const NETWORK_FILE: &str = "network.json";
 
 /// The file next to a deployed daemon's socket that holds its process ID and ports.
-pub const RECORD_FILE: &str = "net";
+pub const PID_AND_PORTS_FILE: &str = "net";
 
-/// The position of the client port among the words of [`RECORD_FILE`].
-const CLIENT_PORT_FIELD: usize = 5;
+/// The position of the client port among the words of [`PID_AND_PORTS_FILE`].
+const CLIENT_PORT_FIELD_INDEX: usize = 5;
 
 /// The deployment's directory, which may not exist.
 #[must_use]
 pub fn directory(environment: &Environment) -> Option<PathBuf> {
-    Some(environment.data_folder.as_ref()?.join(DIRECTORY))
+    Some(environment.data_folder.as_ref()?.join(DEPLOYMENT_DIRECTORY))
 }
 
 /// The client port of the network that was deployed to or from this machine. Its daemons may be stopped.
@@ -31,7 +31,12 @@ pub fn client_port(environment: &Environment) -> Option<Port> {
     let directory = directory(environment).filter(|directory| directory.exists())?;
     let runtime = RuntimeDirs::for_user(environment, privileges::current_uid()).detached;
     let recorded = runtime.iter().filter(|runtime| privileges::is_owned_by_current_user(runtime)).find_map(|runtime| {
-        fs::read_to_string(runtime.join(RECORD_FILE)).ok()?.split_whitespace().nth(CLIENT_PORT_FIELD)?.parse().ok()
+        fs::read_to_string(runtime.join(PID_AND_PORTS_FILE))
+            .ok()?
+            .split_whitespace()
+            .nth(CLIENT_PORT_FIELD_INDEX)?
+            .parse()
+            .ok()
     });
     recorded.or_else(|| {
         let mut saved: serde_json::Value =
@@ -42,6 +47,6 @@ pub fn client_port(environment: &Environment) -> Option<Port> {
 
 /// The hint for a user whose command went to a port other than the deployment's, which is `port`.
 #[must_use]
-pub fn selection_hint(port: Port) -> String {
+pub fn port_selection_hint(port: Port) -> String {
     format!("to use the network from 'peermon net up', run: export PEERMON_CLIENT_PORT={port}")
 }

@@ -189,7 +189,7 @@ fn render_with_value(mut document: DocumentMut, name: &SettingName, mut value: V
 mod tests {
     use super::*;
 
-    fn check_set(before: &str, name: &str, values: &[&str], after: &str) {
+    fn assert_set_result(before: &str, name: &str, values: &[&str], after: &str) {
         let values: Vec<String> = values.iter().map(|value| (*value).to_owned()).collect();
         let path = Path::new("peermon.toml");
         let text = set(path, before, &name.parse().unwrap(), &values).map_err(|warning| warning.to_string());
@@ -200,55 +200,70 @@ mod tests {
     }
 
     #[test]
-    fn set_preserves_comments_and_layout() {
+    fn editing_a_setting_preserves_comments_and_layout() {
         let text = "# ours\nlog = 'warn'\n\n[ gossip ] # all\n# port = 1288\ninterval=5 # slow\n\n[host]\n";
-        check_set(text, "gossip.interval", &["7"], &text.replace("=5 #", "=7 #"));
-        check_set(text, "log", &["info"], &text.replace("'warn'", "\"info\""));
-        check_set(text, "gossip.port", &["2288"], &text.replace("slow\n", "slow\nport = 2288\n"));
-        check_set(text, "host.labels", &["rack=7", "gpu=a"], &format!("{text}labels = [\"rack=7\", \"gpu=a\"]\n"));
-        check_set("", "host.collector", &["true"], "[host]\ncollector = true\n");
-        check_set("gossip.port = 4000\n", "gossip.interval", &["0.5"], "gossip.port = 4000\ngossip.interval = 0.5\n");
-        check_set("gossip = { port = 4000 }\n", "gossip.port", &["4001"], "gossip = { port = 4001 }\n");
+        assert_set_result(text, "gossip.interval", &["7"], &text.replace("=5 #", "=7 #"));
+        assert_set_result(text, "log", &["info"], &text.replace("'warn'", "\"info\""));
+        assert_set_result(text, "gossip.port", &["2288"], &text.replace("slow\n", "slow\nport = 2288\n"));
+        assert_set_result(
+            text,
+            "host.labels",
+            &["rack=7", "gpu=a"],
+            &format!("{text}labels = [\"rack=7\", \"gpu=a\"]\n"),
+        );
+        assert_set_result("", "host.collector", &["true"], "[host]\ncollector = true\n");
+        assert_set_result(
+            "gossip.port = 4000\n",
+            "gossip.interval",
+            &["0.5"],
+            "gossip.port = 4000\ngossip.interval = 0.5\n",
+        );
+        assert_set_result("gossip = { port = 4000 }\n", "gossip.port", &["4001"], "gossip = { port = 4001 }\n");
     }
 
     #[test]
     fn set_reaches_keys_in_nested_tables() {
-        check_set("", "sense.checks.disk", &["warn"], "[sense.checks]\ndisk = \"warn\"\n");
-        check_set("", "pool.big.where", &["cores>8"], "[pool.big]\nwhere = \"cores>8\"\n");
+        assert_set_result("", "sense.checks.disk", &["warn"], "[sense.checks]\ndisk = \"warn\"\n");
+        assert_set_result("", "pool.big.where", &["cores>8"], "[pool.big]\nwhere = \"cores>8\"\n");
         let dotted = "[sense]\npaths.data = \"/data\"\n";
-        check_set(dotted, "sense.paths.tmp2", &["/t"], &format!("{dotted}paths.tmp2 = \"/t\"\n"));
-        check_set("sense = {}\n", "sense.checks.gpu", &["drain"], "sense = { checks = { gpu = \"drain\" } }\n");
+        assert_set_result(dotted, "sense.paths.tmp2", &["/t"], &format!("{dotted}paths.tmp2 = \"/t\"\n"));
+        assert_set_result("sense = {}\n", "sense.checks.gpu", &["drain"], "sense = { checks = { gpu = \"drain\" } }\n");
     }
 
     #[test]
     fn heading_comment_stays_on_the_first_line() {
-        check_set("# ours\n", "gossip.port", &["1288"], "# ours\n\n[gossip]\nport = 1288\n");
-        check_set("# ours", "log", &["info"], "# ours\n\nlog = \"info\"\n");
+        assert_set_result("# ours\n", "gossip.port", &["1288"], "# ours\n\n[gossip]\nport = 1288\n");
+        assert_set_result("# ours", "log", &["info"], "# ours\n\nlog = \"info\"\n");
     }
 
     #[test]
-    fn set_uses_the_toml_type_of_the_setting() {
-        check_set("", "host.name", &["7"], "[host]\nname = 7\n");
-        check_set("", "host.interface", &["7"], "[host]\ninterface = \"7\"\n");
-        check_set("", "host.labels", &["rack=7"], "[host]\nlabels = [\"rack=7\"]\n");
-        check_set("", "choose.mem_delta", &["2G"], "[choose]\nmem_delta = \"2G\"\n");
+    fn edited_setting_is_written_with_its_toml_type() {
+        assert_set_result("", "host.name", &["7"], "[host]\nname = 7\n");
+        assert_set_result("", "host.interface", &["7"], "[host]\ninterface = \"7\"\n");
+        assert_set_result("", "host.labels", &["rack=7"], "[host]\nlabels = [\"rack=7\"]\n");
+        assert_set_result("", "choose.mem_delta", &["2G"], "[choose]\nmem_delta = \"2G\"\n");
     }
 
     #[test]
-    fn set_rejects_invalid_result_with_line_number() {
-        check_set("\n[gossip]\n", "gossip.port", &["70000"], "peermon.toml:3: '70000' is not a port (1 to 65534)");
+    fn invalid_edit_is_rejected_with_line_number() {
+        assert_set_result(
+            "\n[gossip]\n",
+            "gossip.port",
+            &["70000"],
+            "peermon.toml:3: '70000' is not a port (1 to 65534)",
+        );
         let sequence_error = "peermon.toml:2: invalid type: sequence, expected a number or a string";
-        check_set("[gossip]\n", "gossip.port", &["1", "2"], sequence_error);
+        assert_set_result("[gossip]\n", "gossip.port", &["1", "2"], sequence_error);
         let unknown_key_error = "peermon.toml:2: unknown key 'prot' in [gossip] (did you mean 'port'?)";
-        check_set("[gossip]\nprot = 1\n", "gossip.port", &["1288"], unknown_key_error);
-        check_set(
+        assert_set_result("[gossip]\nprot = 1\n", "gossip.port", &["1288"], unknown_key_error);
+        assert_set_result(
             "gossip = 1\n",
             "gossip.port",
             &["1288"],
             "peermon.toml:1: invalid type: integer `1`, expected struct Gossip",
         );
         // An invalid value can be corrected.
-        check_set("[gossip]\nport = 'x'\n", "gossip.port", &["1288"], "[gossip]\nport = 1288\n");
+        assert_set_result("[gossip]\nport = 'x'\n", "gossip.port", &["1288"], "[gossip]\nport = 1288\n");
     }
 
     #[test]

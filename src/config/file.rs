@@ -10,14 +10,14 @@ use toml::de::DeTable;
 use super::client::DaemonLocation;
 use super::closest_match;
 use super::export::Export;
-use super::lines::{AllowedFiles, FileWarning, WARNINGS_MAX, line_number, read_text, toml_error};
+use super::lines::{AllowedFileTypes, FileWarning, WARNINGS_MAX, line_number, read_text, toml_error};
 use super::name_pattern::NamePattern;
 use super::policy_name::PolicyName;
 use super::pools::Pools;
 use super::sense::{ConsoleSetting, HistorySettings, Sense};
 use super::values::{
-    CostDelta, Count, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Ttl, WaitTime,
-    deserialize_host_lists, deserialize_lenient_size, deserialize_parsed, deserialize_parsed_list,
+    CostDelta, Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Percent, Port, Seconds, Ttl,
+    WaitTime, deserialize_host_lists, deserialize_lenient_size, deserialize_parsed, deserialize_parsed_list,
 };
 use crate::model::parse::{excerpt, size};
 use crate::model::{HostName, Label};
@@ -63,7 +63,7 @@ table! {
         network: NetworkName,
         /// Largest UDP payload.
         #[serde(deserialize_with = "deserialize_parsed")]
-        max_datagram: MaxDatagram,
+        max_datagram: MaxDatagramSize,
         /// Whether to refuse to start without a key.
         require_key: bool,
         /// Whether to sign this host's records.
@@ -272,7 +272,7 @@ impl FileSettings {
     /// Reads the settings at `path` and returns them with the unknown keys, which are errors for a daemon and warnings
     /// for a client. A missing file counts as empty. Relative paths are resolved against the file's directory.
     pub fn read(path: &Path) -> Result<(Self, Vec<FileWarning>), SettingsFileError> {
-        match read_text(path, AllowedFiles::Any) {
+        match read_text(path, AllowedFileTypes::Any) {
             Ok(text) => {
                 let (mut settings, unknown) = Self::parse(path, &text).map_err(SettingsFileError::Invalid)?;
                 settings.resolve_paths(path.parent().unwrap_or(Path::new("/")));
@@ -285,15 +285,15 @@ impl FileSettings {
 
     /// Parses `text`, the contents of the file at `path`, and returns the settings and the unknown keys.
     pub fn parse(path: &Path, text: &str) -> Result<(Self, Vec<FileWarning>), FileWarning> {
-        let warning_at =
+        let warning_at_offset =
             |offset, message: String| FileWarning { file: path.into(), line: line_number(text, offset), message };
         let to_warning = |error: toml::de::Error| toml_error(path, text, error.span(), error.message());
         let mut settings: Self = toml::from_str(text).map_err(to_warning)?;
         let root = DeTable::parse(text).map_err(to_warning)?.into_inner();
         let locate = |problems: Vec<(usize, String)>| {
-            problems.into_iter().map(|(offset, message)| warning_at(offset, message)).collect()
+            problems.into_iter().map(|(offset, message)| warning_at_offset(offset, message)).collect()
         };
-        settings.warnings = locate(suspicious_values(&root, &settings));
+        settings.warnings = locate(find_suspicious_values(&root, &settings));
         Ok((settings, locate(unknown_keys(&root))))
     }
 
@@ -334,13 +334,13 @@ impl FileSettings {
 }
 
 /// Sizes without a unit and pools with invalid values, as byte offsets and messages.
-fn suspicious_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, String)> {
+fn find_suspicious_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, String)> {
     let entry = |table: &str, key: &str| root.get(table)?.get_ref().get(key);
     let sizes = [("host", "memory", settings.host.memory), ("choose", "mem_delta", settings.choose.mem_delta)];
     let sizes = sizes.into_iter().filter_map(|(table, key, parsed)| {
         let (value, MemorySize(bytes)) = (entry(table, key)?, parsed?);
         let text = value.get_ref().as_str().or_else(|| Some(value.get_ref().as_float()?.as_str()));
-        let problem = match size::memory(text.unwrap_or(&bytes.to_string())) {
+        let problem = match size::parse_memory(text.unwrap_or(&bytes.to_string())) {
             Err(error) => error.to_string(),
             Ok(bytes) if key == "memory" && bytes > 0 && bytes >> 20 == 0 => "sizes below 1M are ignored".to_owned(),
             Ok(_) => return None,
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn parses_every_known_key() {
+    fn every_known_settings_key_is_parsed() {
         let text = r#"
             log = "debug"
             [gossip]
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_file_is_empty_and_unreadable_file_fails() {
+    fn missing_file_gives_defaults_but_unreadable_file_fails() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(FileSettings::read(&dir.path().join("none.toml")).unwrap(), Default::default());
         assert!(matches!(FileSettings::read(dir.path()), Err(SettingsFileError::Unreadable { .. })));

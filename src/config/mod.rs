@@ -25,7 +25,7 @@ pub mod ssh_hosts;
 pub mod valid_ips;
 pub mod values;
 
-pub use crate::os::fs::text_file::{AllowedFiles, NotRegularFile, TEXT_FILE_MAX};
+pub use crate::os::fs::text_file::{AllowedFileTypes, NotRegularFile, TEXT_FILE_BYTES_MAX};
 pub use daemon::{DaemonConfigSources, DaemonSettings, FileSource};
 pub use file::FileSettings;
 pub use lines::FileWarning;

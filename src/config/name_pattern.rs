@@ -7,7 +7,7 @@ use crate::model::parse::ValueError;
 use crate::model::parse::pattern::Pattern;
 
 /// The maximum pattern length, which is that of a host name.
-const LENGTH_MAX: usize = 253;
+const PATTERN_LENGTH_MAX: usize = 253;
 
 /// A shell pattern that can match a host name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl FromStr for NamePattern {
         // Commas and negation are only meaningful inside brackets.
         let mut outside_brackets = text.split(['[', ']']).step_by(2).flat_map(str::bytes);
         let is_valid = outside_brackets.all(|byte| byte.is_ascii_alphanumeric() || b"-_.*?".contains(&byte));
-        if text.is_empty() || text.len() > LENGTH_MAX || !is_valid {
+        if text.is_empty() || text.len() > PATTERN_LENGTH_MAX || !is_valid {
             return Err(ValueError::expected(text, "a host name pattern (such as node* or gpu[1-8])"));
         }
         text.parse().map(Self)
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn matches_whole_names_like_ssh_config() {
+    fn pattern_matches_whole_host_names_like_ssh_config() {
         for (pattern, name, expected) in [
             ("node*", "node1", true),
             ("node*", "NODE1.lab.test", true),

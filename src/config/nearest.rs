@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suggests_only_close_matches() {
+    fn only_similar_names_are_suggested() {
         let names = ["interval", "machines", "max_datagram", "port"];
         for (input, expected) in [
             ("intervall", Some("interval")),

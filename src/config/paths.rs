@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn private_daemon_never_reads_etc() {
+    fn per_user_daemon_never_reads_system_config() {
         let paths = DaemonPaths::for_scope(DaemonScope::User, &environment()).unwrap();
         assert_eq!(paths.seeds, Path::new("/home/ada/.config/peermon/machines.txt"));
         assert_eq!(paths.key, Path::new("/home/ada/.config/peermon/gossip.key"));

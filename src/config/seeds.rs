@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::str::FromStr;
 
-use super::lines::{AllowedFiles, FileWarning, WARNINGS_MAX, content_lines, read_text};
+use super::lines::{AllowedFileTypes, FileWarning, WARNINGS_MAX, content_lines, read_text};
 use super::values::{Port, ValueError};
 use crate::model::HostName;
 use crate::model::parse::{excerpt, hostlist};
@@ -84,7 +84,7 @@ impl fmt::Display for HostAddress {
 /// Reads the seed hosts at `path`, with a warning for each invalid line. Entries without a port get `default_port`.
 pub fn read(
     path: &Path,
-    allowed: AllowedFiles,
+    allowed: AllowedFileTypes,
     default_port: Port,
 ) -> io::Result<(Vec<HostAddress>, Vec<FileWarning>)> {
     Ok(parse(path, &read_text(path, allowed)?, default_port))
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_addresses_names_and_ports() {
+    fn seed_addresses_names_and_ports_are_parsed() {
         let text = "# seeds\n130.58.68.76:1288\n130.58.68.165 # no port\nlab-1.example.edu:1300\r\n\n  lab-2\n\
                     [2001:db8::1]:1301\n[2001:db8::2]\n2001:db8::3\n";
         let (seeds, warnings) = parse(Path::new("machines.txt"), text, Port::GOSSIP);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_line_is_reported_and_skipped() {
+    fn invalid_seed_line_is_reported_and_skipped() {
         let text = "256.256.256.256:1288\nnode1:99999\nnode2\n-oProxyCommand=x\n[::1\nnode3:x\n\u{fffd}\n";
         let (seeds, warnings) = parse(Path::new("m.txt"), text, Port::GOSSIP);
         assert_eq!(seeds, [HostAddress::Name("node2".parse().unwrap(), 1288)]);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_expanded() {
+    fn seed_host_ranges_are_expanded() {
         let (seeds, warnings) = parse(Path::new("m.txt"), "n[1-2]:7, m\nLab hosts\nn[1-99999999]\n", Port::GOSSIP);
         assert_eq!(seeds.iter().map(ToString::to_string).collect::<Vec<_>>(), ["n1:7", "n2:7", "m:1288"]);
         assert_eq!(warnings.iter().map(|warning| warning.line).collect::<Vec<_>>(), [2, 3]);

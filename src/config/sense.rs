@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::file::table;
 use super::values::{ValueError, deserialize_parsed};
-use crate::facts::{ConsolePolicy, DIR_NAME_MAX, DIRS_MAX, is_valid_dir_name};
+use crate::facts::{ConsolePolicy, DIR_NAME_LEN_MAX, DIRS_MAX, is_valid_dir_name};
 use crate::model::parse;
 
 /// How a host is treated while its console is in use: `avoid`, `exclude` or `ignore`.
@@ -92,7 +92,7 @@ impl<'de> Deserialize<'de> for MonitoredDirs {
             if !is_valid_dir_name(name) {
                 let name = name.escape_debug();
                 return Err(de::Error::custom(format_args!(
-                    "'{name}' is not a valid name for a path (up to {DIR_NAME_MAX} characters from a-z, 0-9 and _; tmp is reserved)"
+                    "'{name}' is not a valid name for a path (up to {DIR_NAME_LEN_MAX} characters from a-z, 0-9 and _; tmp is reserved)"
                 )));
             }
             if !path.is_absolute() {

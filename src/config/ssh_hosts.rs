@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use super::lines::{AllowedFiles, content_lines, read_text};
+use super::lines::{AllowedFileTypes, content_lines, read_text};
 use crate::model::HostName;
 use crate::model::parse::{ValueError, excerpt, hostlist};
 
@@ -18,11 +18,11 @@ pub const SSH_HOSTS_MAX: usize = super::seeds::SEEDS_MAX;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SshHost {
     user: Option<String>,
-    host: HostPart,
+    host: HostNameOrAddress,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum HostPart {
+enum HostNameOrAddress {
     Name(HostName),
     Address(IpAddr),
 }
@@ -78,8 +78,8 @@ impl SshHost {
     #[must_use]
     pub fn host(&self) -> String {
         match &self.host {
-            HostPart::Name(name) => name.to_string(),
-            HostPart::Address(address) => address.to_string(),
+            HostNameOrAddress::Name(name) => name.to_string(),
+            HostNameOrAddress::Address(address) => address.to_string(),
         }
     }
 }
@@ -108,7 +108,7 @@ impl FromStr for SshHost {
         };
         let host = host.strip_suffix('.').unwrap_or(host);
         if let Ok(address) = host.parse() {
-            return Ok(Self { user, host: HostPart::Address(address) });
+            return Ok(Self { user, host: HostNameOrAddress::Address(address) });
         }
         let invalid_host = || SshHostError::Host(excerpt(host));
         // Text whose last label is a number is a mistyped address (RFC 3696, 2).
@@ -117,7 +117,7 @@ impl FromStr for SshHost {
             return Err(invalid_host());
         }
         let name = host.parse().map_err(|_| invalid_host())?;
-        Ok(Self { user, host: HostPart::Name(name) })
+        Ok(Self { user, host: HostNameOrAddress::Name(name) })
     }
 }
 
@@ -132,8 +132,8 @@ impl fmt::Display for SshHost {
 
 /// Reads a file with a host, a range or a comma-separated list on each line. `#` starts a comment.
 pub fn read(path: &Path) -> Result<Vec<SshHost>, SshHostsError> {
-    let text =
-        read_text(path, AllowedFiles::Any).map_err(|error| SshHostsError::Unreadable { path: path.into(), error })?;
+    let text = read_text(path, AllowedFileTypes::Any)
+        .map_err(|error| SshHostsError::Unreadable { path: path.into(), error })?;
     let mut hosts = Vec::new();
     for (line, content) in content_lines(&text) {
         let invalid = |error| SshHostsError::Line { path: path.into(), line, error };
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_domain_users_and_trailing_dot() {
+    fn ssh_host_accepts_domain_user_and_trailing_dot() {
         for (text, expected) in [
             ("ada@ad.example.com@node1", "ada@ad.example.com@node1"),
             ("ada@AD@10.0.0.1", "ada@AD@10.0.0.1"),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_options_and_shell_metacharacters() {
+    fn ssh_host_rejects_options_and_shell_metacharacters() {
         for text in [
             "",
             "-oProxyCommand=x",

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::lines::{AllowedFiles, FileWarning, WARNINGS_MAX, content_lines, read_text};
+use super::lines::{AllowedFileTypes, FileWarning, WARNINGS_MAX, content_lines, read_text};
 use crate::model::{INTERFACES, NetworkList};
 
 /// Maximum number of prefixes, since every datagram is checked against each.
@@ -34,7 +34,7 @@ pub enum ValidIpsError {
 }
 
 /// Reads the prefixes at `path`, with a warning for each invalid line. A missing file allows all addresses.
-pub fn read(path: &Path, allowed: AllowedFiles) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
+pub fn read(path: &Path, allowed: AllowedFileTypes) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
     match read_text(path, allowed) {
         Ok(text) => parse(path, &text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Default::default()),
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_wildcards_and_netmasks() {
+    fn allowlist_accepts_wildcards_and_netmasks() {
         let read = |text: &str| parse(Path::new("v"), text).ok();
         let expected = read("10.77.0.0/24\n10.1.0.0/16\n10.2.0.0/23\ninterfaces").unwrap();
         assert_eq!(read("10.77.0.*\n10.1.*.*\n10.2.1.9/255.255.254.0\nInterfaces"), Some(expected));
@@ -93,10 +93,10 @@ mod tests {
     }
 
     #[test]
-    fn rejects_all_invalid_file_but_accepts_empty_file() {
+    fn file_without_valid_prefix_is_rejected_unless_empty() {
         assert!(matches!(parse(Path::new("v"), "lab\n"), Err(ValidIpsError::NoneValid { .. })));
         assert!(parse(Path::new("v"), "# nothing yet\n\n").unwrap().0.is_empty());
-        assert!(read(Path::new("/nonexistent/v"), AllowedFiles::Any).unwrap().0.is_empty());
+        assert!(read(Path::new("/nonexistent/v"), AllowedFileTypes::Any).unwrap().0.is_empty());
         let (list, warnings) = parse(Path::new("v"), "interfaces # ours\n").unwrap();
         assert!(list.follows_interfaces() && !list.is_empty() && warnings.is_empty());
     }

@@ -107,9 +107,9 @@ impl FromStr for Interval {
 
 /// Largest UDP payload that a daemon sends, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MaxDatagram(usize);
+pub struct MaxDatagramSize(usize);
 
-impl MaxDatagram {
+impl MaxDatagramSize {
     /// Fits the IPv6 minimum MTU.
     pub const DEFAULT: Self = Self(DATAGRAM_DEFAULT);
 
@@ -120,7 +120,7 @@ impl MaxDatagram {
     }
 }
 
-impl FromStr for MaxDatagram {
+impl FromStr for MaxDatagramSize {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
@@ -134,7 +134,7 @@ impl FromStr for MaxDatagram {
 }
 
 /// Maximum length of a network name, which users type and which is authenticated with every datagram.
-const NETWORK_NAME_MAX: usize = 64;
+const NETWORK_NAME_LENGTH_MAX: usize = 64;
 
 /// A network's name: printable, without spaces, at most 64 bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,7 +158,7 @@ impl FromStr for NetworkName {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        if (1..=NETWORK_NAME_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        if (1..=NETWORK_NAME_LENGTH_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic()) {
             Ok(Self(text.into()))
         } else {
             invalid_value(text, "a network name (1 to 64 printable ASCII characters, no spaces)")
@@ -233,7 +233,7 @@ impl FromStr for CostDelta {
     }
 }
 
-/// An amount of memory in bytes; see [`size::memory`].
+/// An amount of memory in bytes; see [`size::parse_memory`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemorySize(pub u64);
 
@@ -241,7 +241,7 @@ impl FromStr for MemorySize {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        size::memory(text).map(Self)
+        size::parse_memory(text).map(Self)
     }
 }
 
@@ -424,7 +424,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check_rejected<T: FromStr<Err = ValueError> + fmt::Debug>(texts: &[&str]) {
+    fn assert_all_rejected<T: FromStr<Err = ValueError> + fmt::Debug>(texts: &[&str]) {
         for text in texts {
             let error = text.parse::<T>().expect_err(text);
             assert!(error.to_string().contains(text), "{error}");
@@ -432,9 +432,9 @@ mod tests {
     }
 
     #[test]
-    fn port_range_leaves_room_for_next_port() {
+    fn port_is_valid_only_if_next_port_exists() {
         assert_eq!("65534".parse::<Port>().unwrap().next_port(), 65535);
-        check_rejected::<Port>(&["0", "65535", "70000", "x", "", "-1", "1.5"]);
+        assert_all_rejected::<Port>(&["0", "65535", "70000", "x", "", "-1", "1.5"]);
     }
 
     #[test]
@@ -444,15 +444,15 @@ mod tests {
         }
         assert_eq!("0.2".parse::<Interval>().unwrap().get(), Duration::from_millis(200));
         assert_eq!("300".parse::<Interval>().unwrap().get(), Duration::from_secs(300));
-        check_rejected::<Interval>(&["abc", "86400", "0.1", "300.5", "nan", "inf", ""]);
+        assert_all_rejected::<Interval>(&["abc", "86400", "0.1", "300.5", "nan", "inf", ""]);
     }
 
     #[test]
-    fn max_datagram_must_be_in_range() {
+    fn out_of_range_datagram_size_limit_is_rejected() {
         for (text, bytes) in [("1000", 1000), ("1400", 1400)] {
-            assert_eq!(text.parse::<MaxDatagram>().unwrap().get(), bytes);
+            assert_eq!(text.parse::<MaxDatagramSize>().unwrap().get(), bytes);
         }
-        check_rejected::<MaxDatagram>(&["999", "1401", "100", "-1", "big"]);
+        assert_all_rejected::<MaxDatagramSize>(&["999", "1401", "100", "-1", "big"]);
     }
 
     #[test]
@@ -462,19 +462,19 @@ mod tests {
         {
             assert_eq!(text.parse(), Ok(MemorySize(bytes)), "{text}");
         }
-        check_rejected::<MemorySize>(&["", "32", "G", "-1G", "2X", "nan", "1e30T"]);
+        assert_all_rejected::<MemorySize>(&["", "32", "G", "-1G", "2X", "nan", "1e30T"]);
     }
 
     #[test]
     fn errors_quote_the_invalid_value() {
-        check_rejected::<NetworkName>(&["", "two words", "ä"]);
-        check_rejected::<LogLevel>(&["loud", ""]);
-        check_rejected::<Seconds>(&["-1", "nan", "soon"]);
-        check_rejected::<CostDelta>(&["-0.1", "inf"]);
-        check_rejected::<Count>(&["0", "-1", "1.5", "many"]);
-        check_rejected::<RandomSeed>(&["-1", "x", ""]);
-        check_rejected::<Percent>(&["-1", "a%"]);
-        check_rejected::<Ttl>(&["-1", "86401", "25h", "1.5", ""]);
-        check_rejected::<Timeout>(&["0", "-1", "61", "5m", "nan", "s"]);
+        assert_all_rejected::<NetworkName>(&["", "two words", "ä"]);
+        assert_all_rejected::<LogLevel>(&["loud", ""]);
+        assert_all_rejected::<Seconds>(&["-1", "nan", "soon"]);
+        assert_all_rejected::<CostDelta>(&["-0.1", "inf"]);
+        assert_all_rejected::<Count>(&["0", "-1", "1.5", "many"]);
+        assert_all_rejected::<RandomSeed>(&["-1", "x", ""]);
+        assert_all_rejected::<Percent>(&["-1", "a%"]);
+        assert_all_rejected::<Ttl>(&["-1", "86401", "25h", "1.5", ""]);
+        assert_all_rejected::<Timeout>(&["0", "-1", "61", "5m", "nan", "s"]);
     }
 }

@@ -9,7 +9,7 @@ use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
-use crate::model::reservation::{Hold, Topic};
+use crate::model::reservation::{Hold, SubscriptionTopic};
 use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
 use crate::scheduler::placement::pending::ClientProcess;
 use crate::wire::client::Reply;
@@ -22,7 +22,7 @@ pub(super) enum CoreCommand {
     /// Facts from a helper process.
     ExternalFacts(FactSource, OptionalFacts),
     /// A client's reservation request.
-    Reservation(Call),
+    Reservation(ReservationCall),
     /// The host was drained or undrained.
     Drained(Option<DrainRecord>),
     /// Local clients placed this many jobs on these hosts.
@@ -46,17 +46,17 @@ pub(super) struct ReloadedConfig {
 
 /// What a client asks of the ledger or the forwarder.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Operation {
+pub(super) enum ReservationOperation {
     Claim(NodeId, Claim),
     Hold(Hold),
     Release(u64),
-    Subscribe(Topic),
+    Subscribe(SubscriptionTopic),
 }
 
 /// An operation on its way to the core thread.
 #[derive(Debug)]
-pub(super) struct Call {
-    pub operation: Operation,
+pub(super) struct ReservationCall {
+    pub operation: ReservationOperation,
     pub client: ClientProcess,
     pub reply: Sender<Reply>,
 }

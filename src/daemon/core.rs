@@ -32,30 +32,30 @@ use super::startup;
 use super::store::drain::DrainRecord;
 use super::store::history_feed::{HistoryFeed, HistorySample};
 use super::waker::{Waker, WakingSender};
-use crate::cluster::gossip::Input;
+use crate::cluster::gossip::NodeInput;
 use crate::config::{DaemonConfigSources, DaemonSettings};
-use crate::facts::{self, FactSource, HostFacts, Presence};
+use crate::facts::{self, FactSource, HostFacts, UserPresence};
 use crate::model::{Destination, Message, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
 
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
 /// Bounds on the time between address checks. There are two per gossip interval, because two scans must agree.
 const ADDRESS_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const ADDRESS_SCAN_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// How often rejected datagrams are summarised in the log.
-const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
+const REJECT_SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Minimum time between reloads, however often SIGHUP arrives.
 const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The state of the core thread.
 #[derive(Debug)]
-pub(super) struct Core {
+pub(super) struct CoreThread {
     pub transport: Transport,
     pub shared: Arc<SharedState>,
     pub waker: Arc<Waker>,
@@ -81,7 +81,7 @@ pub(super) struct Core {
     /// Facts from helper processes.
     pub external_facts: ExternalFacts,
     /// The manual drain, if any.
-    pub drained: Option<DrainRecord>,
+    pub drain_record: Option<DrainRecord>,
     /// The drain state caused by health checks.
     pub health: HealthState,
     /// Jobs that local clients placed recently.
@@ -91,24 +91,24 @@ pub(super) struct Core {
     /// Lets worker threads report back to the core.
     pub command_sender: WakingSender<CoreCommand>,
     /// Set by the client thread on every iteration, for the watchdog.
-    pub client_progress: Arc<AtomicBool>,
+    pub client_thread_progress: Arc<AtomicBool>,
 }
 
-impl Core {
+impl CoreThread {
     /// Runs until [`CoreCommand::Stop`]. `file_limit` is the limit on open files.
     pub fn run(mut self, file_limit: u64) {
         let mut buffer = ReceiveBuffer::default();
-        let mut periodic = Periodic::new(clock::now(), self.settings.interval.get());
+        let mut housekeeping = HousekeepingSchedule::new(clock::now(), self.settings.interval.get());
         let (sockets, waker) = (Arc::clone(&self.transport.sockets), Arc::clone(&self.waker));
         let descriptors: Vec<BorrowedFd<'_>> = sockets.descriptors().chain([waker.as_fd()]).collect();
         let mut poller = create_poller(&descriptors, file_limit);
         loop {
-            let ready = poller.wait(self.timeout(&periodic));
+            let ready = poller.wait(self.timeout(&housekeeping));
             let (is_woken, has_errors) = (ready.has_input(descriptors.len() - 1), ready.has_errors);
             if is_woken {
                 waker.clear();
             }
-            self.shared.record_iteration(self.is_cut_off());
+            self.shared.record_core_loop_iteration(self.cannot_reach_peers());
             if has_errors {
                 self.transport.receive_errors(&mut buffer);
             }
@@ -116,7 +116,7 @@ impl Core {
             self.transport.receive_and_tick(&mut buffer, |index| has_errors || ready.has_input(index));
             while is_woken && let Ok(command) = self.commands.try_recv() {
                 match command {
-                    CoreCommand::ReloadFinished(result) => self.finish_reload(&mut periodic, result),
+                    CoreCommand::ReloadFinished(result) => self.finish_reload(&mut housekeeping, result),
                     CoreCommand::ExternalFacts(source, facts) => self.record_sample(source, &facts),
                     CoreCommand::Reservation(call) => {
                         let user_settings = &self.settings.users;
@@ -126,9 +126,9 @@ impl Core {
                             user_settings.share_count && user_settings.share_names,
                         );
                     }
-                    CoreCommand::Drained(drained) => {
-                        self.drained = drained;
-                        self.transport.handle_input(Input::LocalStateChanged);
+                    CoreCommand::Drained(drain_record) => {
+                        self.drain_record = drain_record;
+                        self.transport.handle_input(NodeInput::LocalStateChanged);
                     }
                     CoreCommand::Placed(placements) => {
                         let (now, mut should_report) = (clock::now(), false);
@@ -136,7 +136,7 @@ impl Core {
                             should_report |= self.recent_placements.record(now, target, jobs);
                         }
                         if should_report {
-                            self.transport.handle_input(Input::LocalStateChanged);
+                            self.transport.handle_input(NodeInput::LocalStateChanged);
                         }
                     }
                     CoreCommand::Backfill(messages) => {
@@ -148,14 +148,15 @@ impl Core {
                     CoreCommand::Seeds(seeds) => {
                         self.address_tracker.set_seeds(seeds);
                         if self.address_tracker.no_address_reason().is_none() {
-                            self.transport.handle_input(Input::Seeds(self.address_tracker.seeds().addresses.clone()));
+                            self.transport
+                                .handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
                         }
                         self.transport.is_scan_due = true;
                     }
-                    CoreCommand::Stop => return self.transport.handle_input(Input::Leave),
+                    CoreCommand::Stop => return self.transport.handle_input(NodeInput::Leave),
                 }
             }
-            self.run_periodic(&mut periodic);
+            self.run_housekeeping(&mut housekeeping);
             self.reservations.run(&mut self.transport);
             self.poll_sensors();
             while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
@@ -165,19 +166,19 @@ impl Core {
     }
 
     /// The time until the next timer that needs a wake-up of its own.
-    fn timeout(&self, periodic: &Periodic) -> PollTimeout {
+    fn timeout(&self, housekeeping: &HousekeepingSchedule) -> PollTimeout {
         let now = clock::now();
         let is_reload_requested = self.reload_requested.load(Ordering::Relaxed);
         let deadlines = [
-            Some(periodic.address_scan_due),
+            Some(housekeeping.next_address_scan_time),
             self.reservations.deadline(&self.transport),
             self.history.as_ref().map(HistoryFeed::deadline),
-            is_reload_requested.then_some(periodic.reload_due),
+            is_reload_requested.then_some(housekeeping.next_reload_time),
             // An overdue notification is waiting for the client thread.
-            Some(periodic.watchdog_due).filter(|due| *due > now),
+            Some(housekeeping.next_watchdog_time).filter(|due| *due > now),
         ];
         let no_address_reason = deadlines.into_iter().flatten().map(|deadline| deadline.since(now));
-        let max_wait = no_address_reason.chain(self.sensors.next_timeout(now)).fold(WAIT_MAX, Duration::min);
+        let max_wait = no_address_reason.chain(self.sensors.next_timeout(now)).fold(POLL_TIMEOUT_MAX, Duration::min);
         // Round up, or the poll returns just before the deadline.
         let millis = self.transport.next_timeout(now, max_wait).as_micros().div_ceil(1_000);
         PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))
@@ -188,14 +189,14 @@ impl Core {
         while std::mem::take(&mut self.transport.is_sample_due) {
             match self.sensors.take_initial_sample() {
                 Some(sample) => {
-                    let sample = self.with_overrides(sample);
+                    let sample = self.apply_configured_overrides(sample);
                     self.transport.publish(&sample);
                 }
                 None => self.sensors.request_sample(),
             }
         }
         if let Some(sample) = self.sensors.take_sample(clock::now()) {
-            let sample = self.with_overrides(sample);
+            let sample = self.apply_configured_overrides(sample);
             self.transport.publish(&sample);
         }
     }
@@ -206,14 +207,14 @@ impl Core {
         self.external_facts.replace(now, source, facts);
         if source == FactSource::Sensor {
             let mut gpu_sample = HostFacts::default();
-            self.external_facts.add_to(now, &mut gpu_sample);
+            self.external_facts.add_to_facts(now, &mut gpu_sample);
             self.transport.membership.observe_gpus(now, &gpu_sample);
         }
     }
 
     fn send_snapshot(&mut self, request: SnapshotRequest) {
         if request == SnapshotRequest::Probe {
-            self.transport.handle_input(Input::StartConnectivityTest);
+            self.transport.handle_input(NodeInput::StartConnectivityTest);
         }
         let snapshot = self.snapshot(request);
         // The requester may have timed out.
@@ -234,7 +235,7 @@ impl Core {
         let (node, session) = (self.transport.membership.node(), self.transport.membership.session());
         let probe_results = || ProbeResults {
             connectivity_test: node.connectivity_test_results(now).unwrap_or_default(),
-            intervals: node.intervals(),
+            intervals: node.report_intervals_in_use(),
         };
         Snapshot {
             taken_at: now,
@@ -242,40 +243,41 @@ impl Core {
             local_id: node.id(),
             rows,
             summary: node.summary(now),
-            keyed: session.is_keyed(),
-            rejects: session.rejects(),
+            has_cluster_key: session.is_keyed(),
+            rejects: session.reject_counts(),
             no_address_reason: self.address_tracker.no_address_reason().map(ToString::to_string),
-            silent_family: self.address_tracker.silent_family(),
+            unresponsive_ip_family: self.address_tracker.silent_family(),
             traffic: self.transport.traffic,
-            kernel_drops: self.transport.sockets.kernel_drops(),
+            kernel_dropped_datagrams: self.transport.sockets.kernel_drops(),
             files: Arc::clone(&self.files),
             probe_results: (request == SnapshotRequest::Probe).then(probe_results),
         }
     }
 
-    fn run_periodic(&mut self, periodic: &mut Periodic) {
+    fn run_housekeeping(&mut self, housekeeping: &mut HousekeepingSchedule) {
         let now = clock::now();
-        if periodic.reload_due <= now && self.reload_requested.swap(false, Ordering::Relaxed) {
-            periodic.reload_due = now.after(RELOAD_INTERVAL_MIN);
-            notify::reloading();
-            if !periodic.reload.start(now, &self.source, &self.settings, &self.shared.stalls, &self.command_sender) {
+        if housekeeping.next_reload_time <= now && self.reload_requested.swap(false, Ordering::Relaxed) {
+            housekeeping.next_reload_time = now.after(RELOAD_INTERVAL_MIN);
+            notify::notify_reloading();
+            if !housekeeping.reload.start(now, &self.source, &self.settings, &self.shared.stalls, &self.command_sender)
+            {
                 // Retry when the running reload has finished.
                 self.reload_requested.store(true, Ordering::Relaxed);
             }
         }
-        if periodic.reload.check_overdue(now) {
+        if housekeeping.reload.check_overdue(now) {
             error!("reload is blocked reading a file; peermon query --status shows which");
-            notify::ready();
+            notify::notify_ready();
         }
-        if periodic.clock_jumps.has_jumped() {
+        if housekeeping.clock_jumps.has_jumped() {
             info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
-            self.transport.handle_input(Input::ClockJumped { wall_seconds: clock::wall_seconds() });
+            self.transport.handle_input(NodeInput::ClockJumped { wall_seconds: clock::wall_seconds() });
         }
-        if std::mem::take(&mut self.transport.is_scan_due) || periodic.address_scan_earliest <= now {
+        if std::mem::take(&mut self.transport.is_scan_due) || housekeeping.earliest_address_scan_time <= now {
             self.track_host_name();
-            self.track_address(now, periodic);
-            let interval = self.address_tracker.scan_interval(now, periodic.address_scan_interval);
-            (periodic.address_scan_earliest, periodic.address_scan_due) =
+            self.track_address(now, housekeeping);
+            let interval = self.address_tracker.scan_interval(now, housekeeping.address_scan_interval);
+            (housekeeping.earliest_address_scan_time, housekeeping.next_address_scan_time) =
                 (now.after(interval - interval / 4), now.after(interval));
         }
         if let Some(mut feed) = self.history.take_if(|feed| feed.due <= now) {
@@ -286,41 +288,41 @@ impl Core {
             });
             self.history = Some(feed);
         }
-        if periodic.summary_due <= now {
-            periodic.summary_due = now.after(SUMMARY_INTERVAL);
-            let rejects = self.transport.membership.session().rejects();
-            periodic.summary.log_increase(rejects);
-            let suppressed = self.transport.line_limit.reset();
+        if housekeeping.next_reject_summary_time <= now {
+            housekeeping.next_reject_summary_time = now.after(REJECT_SUMMARY_INTERVAL);
+            let rejects = self.transport.membership.session().reject_counts();
+            housekeeping.summary.log_increase(rejects);
+            let suppressed = self.transport.log_rate_limiter.reset();
             log::log_suppressed(suppressed);
         }
-        if let Some(interval) = periodic.watchdog
-            && periodic.watchdog_due <= now
-            && self.client_progress.swap(false, Ordering::Relaxed)
+        if let Some(interval) = housekeeping.watchdog_interval
+            && housekeeping.next_watchdog_time <= now
+            && self.client_thread_progress.swap(false, Ordering::Relaxed)
         {
-            periodic.watchdog_due = now.after(interval);
+            housekeeping.next_watchdog_time = now.after(interval);
             notify::ping_watchdog();
         }
     }
 
     /// Whether the seed names should be resolved frequently, because this host cannot reach its peers.
-    fn is_cut_off(&self) -> bool {
-        self.transport.is_alone() || self.address_tracker.is_lost()
+    fn cannot_reach_peers(&self) -> bool {
+        self.transport.is_alone() || self.address_tracker.is_address_lost()
     }
 
     /// Wakes the resolver. The shared flag is updated first: the resolver reads it to decide whether to retry within a
     /// second or after five minutes.
     fn resolve_seeds(&self) {
-        self.shared.record_iteration(self.is_cut_off());
+        self.shared.record_core_loop_iteration(self.cannot_reach_peers());
         let _ = self.resolver.send(ResolverRequest::ResolveNow);
     }
 
     /// Starts advertising an address once a usable one exists, and follows address changes.
-    fn track_address(&mut self, now: Timestamp, periodic: &mut Periodic) {
+    fn track_address(&mut self, now: Timestamp, housekeeping: &mut HousekeepingSchedule) {
         let was_waiting = self.address_tracker.no_address_reason().is_some();
         let (was_lost, previous_address) =
-            (self.address_tracker.is_lost(), self.address_tracker.identity().endpoint.address);
+            (self.address_tracker.is_address_lost(), self.address_tracker.identity().endpoint.address);
         let new_identity =
-            self.address_tracker.scan(now, now.since(periodic.started_at), &self.transport.peer_activity());
+            self.address_tracker.scan(now, now.since(housekeeping.started_at), &self.transport.peer_activity());
         let no_address_reason = self.address_tracker.no_address_reason();
         if let Some(identity) = new_identity {
             let address = identity.endpoint.address;
@@ -328,7 +330,7 @@ impl Core {
             if address_changed {
                 self.transport.record_address_change();
             }
-            self.transport.handle_input(Input::AddressChanged(identity));
+            self.transport.handle_input(NodeInput::AddressChanged(identity));
             if no_address_reason.is_none() && (address_changed || was_waiting) {
                 match self.address_tracker.silent_family() {
                     Some(family) => info!("this host's address is now {address}: no replies over {family}"),
@@ -347,27 +349,27 @@ impl Core {
                 self.resolve_seeds();
             }
         }
-        if self.address_tracker.is_lost() && !was_lost {
+        if self.address_tracker.is_address_lost() && !was_lost {
             // The seed names may resolve to new addresses.
             self.transport.record_address_change();
             self.resolve_seeds();
         }
-        self.transport.membership.set_mute(no_address_reason.is_some());
-        self.transport.membership.avoid_family(now, self.address_tracker.silent_family());
+        self.transport.membership.set_messaging_disabled(no_address_reason.is_some());
+        self.transport.membership.avoid_address_family(now, self.address_tracker.silent_family());
         if was_waiting && no_address_reason.is_none() {
-            self.transport.handle_input(Input::Seeds(self.address_tracker.seeds().addresses.clone()));
+            self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
         let is_alone = no_address_reason.is_none() && self.transport.is_alone();
-        if is_alone && !periodic.was_alone {
+        if is_alone && !housekeeping.was_alone {
             self.resolve_seeds();
         }
-        periodic.was_alone = is_alone;
+        housekeeping.was_alone = is_alone;
     }
 
     /// Applies configured overrides to a sample and adds external facts, drains and placements.
-    fn with_overrides(&mut self, mut sample: HostFacts) -> HostFacts {
+    fn apply_configured_overrides(&mut self, mut sample: HostFacts) -> HostFacts {
         let DaemonSettings { cores, memory, users: user_settings, .. } = &self.settings;
-        Presence::apply_settings(
+        UserPresence::apply_settings(
             &mut sample,
             user_settings.share_count,
             user_settings.share_names,
@@ -378,14 +380,14 @@ impl Core {
             sample.memory_total_mib = Some(*total);
             sample.load.memory_available_mib = sample.load.memory_available_mib.map(|available| available.min(*total));
         }
-        self.external_facts.add_to(clock::now(), &mut sample);
+        self.external_facts.add_to_facts(clock::now(), &mut sample);
         facts::Gpus::apply_privacy(&mut sample, user_settings.share_count, user_settings.share_names);
-        self.drained.iter().for_each(|drained| drained.add_to(&mut sample));
+        self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
         let (now, member) = (clock::now(), &self.transport.membership);
         self.health.evaluate(now, self.settings.interval.get(), &mut sample, || {
             facts::may_drain(member.node().id(), &member.hosts(now))
         });
-        self.recent_placements.add_to(now, &mut sample);
+        self.recent_placements.add_to_facts(now, &mut sample);
         let omitted_facts = sample.trim_metadata(self.address_tracker.metadata_capacity());
         if std::mem::replace(&mut self.omitted_facts, omitted_facts) < omitted_facts {
             warn!("host metadata is too large, so {omitted_facts} facts are omitted; use fewer or shorter labels");
@@ -399,7 +401,7 @@ impl Core {
             Ok(name) => {
                 if let Some(identity) = self.address_tracker.set_name(name) {
                     info!("this host's name is now {}", identity.name);
-                    self.transport.handle_input(Input::AddressChanged(identity));
+                    self.transport.handle_input(NodeInput::AddressChanged(identity));
                 }
             }
             // Keep the current name.
@@ -408,18 +410,18 @@ impl Core {
     }
 
     /// Applies a finished reload. After an error, the configuration stays unchanged.
-    fn finish_reload(&mut self, periodic: &mut Periodic, result: Result<Box<ReloadedConfig>, String>) {
-        periodic.reload = ReloadState::Idle;
+    fn finish_reload(&mut self, housekeeping: &mut HousekeepingSchedule, result: Result<Box<ReloadedConfig>, String>) {
+        housekeeping.reload = ReloadState::Idle;
         match result.and_then(|config| self.apply_config(*config)) {
             Ok(()) => info!("reloaded: seed hosts, allowed addresses, key, labels and name"),
             Err(error) => error!("reload failed, keeping the current configuration: {error}"),
         }
-        notify::ready();
+        notify::notify_ready();
     }
 
     fn apply_config(&mut self, config: ReloadedConfig) -> Result<(), String> {
         let ReloadedConfig { settings, seeds, allowed_networks, keyring } = config;
-        if !keyring.is_keyed() && self.transport.membership.session().is_keyed() {
+        if !keyring.has_secret_key() && self.transport.membership.session().is_keyed() {
             let key = settings.key.path().display();
             return Err(format!("the key file {key} is missing; to run without a key, restart the daemon"));
         }
@@ -459,39 +461,39 @@ fn create_poller<'a>(descriptors: &[BorrowedFd<'a>], file_limit: u64) -> Poller<
 
 /// Deadlines and state of the housekeeping tasks.
 #[derive(Debug)]
-struct Periodic {
+struct HousekeepingSchedule {
     clock_jumps: ClockJumpDetector,
     summary: RejectSummary,
-    watchdog: Option<Duration>,
+    watchdog_interval: Option<Duration>,
     started_at: Timestamp,
     was_alone: bool,
     address_scan_interval: Duration,
     /// From this time, the address check runs early if the thread is awake anyway.
-    address_scan_earliest: Timestamp,
-    address_scan_due: Timestamp,
-    summary_due: Timestamp,
+    earliest_address_scan_time: Timestamp,
+    next_address_scan_time: Timestamp,
+    next_reject_summary_time: Timestamp,
     reload: ReloadState,
-    reload_due: Timestamp,
-    watchdog_due: Timestamp,
+    next_reload_time: Timestamp,
+    next_watchdog_time: Timestamp,
 }
 
-impl Periodic {
+impl HousekeepingSchedule {
     fn new(now: Timestamp, interval: Duration) -> Self {
         let address_scan_interval = (interval / 2).clamp(ADDRESS_SCAN_INTERVAL_MIN, ADDRESS_SCAN_INTERVAL_MAX);
         Self {
             clock_jumps: ClockJumpDetector::start(),
             summary: RejectSummary::default(),
             // Notify twice per watchdog timeout.
-            watchdog: notify::watchdog_timeout().map(|limit| limit / 2),
+            watchdog_interval: notify::watchdog_timeout().map(|limit| limit / 2),
             started_at: now,
             was_alone: true,
             address_scan_interval,
-            address_scan_earliest: now,
-            address_scan_due: now,
-            summary_due: now.after(SUMMARY_INTERVAL),
+            earliest_address_scan_time: now,
+            next_address_scan_time: now,
+            next_reject_summary_time: now.after(REJECT_SUMMARY_INTERVAL),
             reload: ReloadState::default(),
-            reload_due: now,
-            watchdog_due: now,
+            next_reload_time: now,
+            next_watchdog_time: now,
         }
     }
 }

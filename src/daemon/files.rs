@@ -11,7 +11,7 @@ use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::seeds::{self, HostAddress};
 use crate::config::valid_ips::{self, ValidIpsError};
 use crate::config::values::Port;
-use crate::config::{AllowedFiles, DaemonConfigSources, DaemonSettings, FileSource, FileWarning};
+use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, FileSource, FileWarning};
 use crate::model::{ConfiguredProperties, FileInUse, NetworkList};
 use crate::os::fs::secret::{self, SecretError, TrustedOwners};
 use crate::os::net::addresses;
@@ -59,7 +59,7 @@ pub(super) struct ConfigFiles {
     pub valid_ips: FileInUse,
     pub key: FileInUse,
     /// Which values are configured rather than detected.
-    pub configured: ConfiguredProperties,
+    pub configured_properties: ConfiguredProperties,
 }
 
 impl ConfigFiles {
@@ -73,9 +73,9 @@ impl ConfigFiles {
             },
         };
         let default_settings_path =
-            DaemonPaths::for_scope(source.realm, &source.environment).map(|paths| path_bytes(&paths.settings));
+            DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| path_bytes(&paths.settings));
         Self {
-            private: match source.realm {
+            private: match source.scope {
                 DaemonScope::System => false,
                 DaemonScope::User => true,
             },
@@ -83,7 +83,7 @@ impl ConfigFiles {
             seed_file: to_file_in_use(&settings.seeds),
             valid_ips: to_file_in_use(&settings.valid_ips),
             key: to_file_in_use(&settings.key),
-            configured: ConfiguredProperties {
+            configured_properties: ConfiguredProperties {
                 name: settings.name.is_some(),
                 cores: settings.cores.is_some(),
                 memory: settings.memory.is_some(),
@@ -95,7 +95,7 @@ impl ConfigFiles {
 /// Reads the seed hosts and logs any warnings.
 pub(super) fn read_seeds(settings: &DaemonSettings) -> Result<Vec<HostAddress>, FilesError> {
     log_warnings(&settings.warnings);
-    let (seeds, warnings) = load_seeds(&settings.seeds, AllowedFiles::Any, settings.port)?;
+    let (seeds, warnings) = load_seeds(&settings.seeds, AllowedFileTypes::Any, settings.port)?;
     log_warnings(&warnings);
     match seeds {
         Some(seeds) => Ok(seeds),
@@ -109,7 +109,7 @@ pub(super) fn read_seeds(settings: &DaemonSettings) -> Result<Vec<HostAddress>, 
 
 /// Reads the allowed addresses and logs any warnings.
 pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, FilesError> {
-    let result = load_valid_ips(&settings.valid_ips, AllowedFiles::Any);
+    let result = load_valid_ips(&settings.valid_ips, AllowedFileTypes::Any);
     if let Err(FilesError::ValidIps(ValidIpsError::NoneValid { warnings, .. })) = &result {
         log_warnings(warnings);
     }
@@ -120,11 +120,11 @@ pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, F
 
 /// Reads the keys. Without a key file, returns the keyring of an open network.
 pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, FilesError> {
-    let keyring = load_keyring(&settings.key, trusted_owners(settings.realm, privileges::current_uid()))?;
+    let keyring = load_keyring(&settings.key, trusted_owners(settings.scope, privileges::current_uid()))?;
     match keyring {
         Some(keyring) => Ok(keyring),
         None if settings.require_key => Err(FilesError::KeyRequired(settings.key.path().into())),
-        None => Ok(Keyring::open(settings.network.as_str())),
+        None => Ok(Keyring::for_open_network(settings.network.as_str())),
     }
 }
 
@@ -142,7 +142,7 @@ pub fn trusted_owners(realm: DaemonScope, uid: u32) -> TrustedOwners {
 /// The seed hosts in `file` (`None` if the default file is absent), and warnings about invalid lines.
 pub fn load_seeds(
     file: &FileSource,
-    source: AllowedFiles,
+    source: AllowedFileTypes,
     port: Port,
 ) -> Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), FilesError> {
     match (seeds::read(file.path(), source, port), file) {
@@ -153,7 +153,10 @@ pub fn load_seeds(
 }
 
 /// The allowed networks in `file`, with `interfaces` expanded, and warnings about invalid lines.
-pub fn load_valid_ips(file: &FileSource, source: AllowedFiles) -> Result<(NetworkList, Vec<FileWarning>), FilesError> {
+pub fn load_valid_ips(
+    file: &FileSource,
+    source: AllowedFileTypes,
+) -> Result<(NetworkList, Vec<FileWarning>), FilesError> {
     let (mut list, warnings) = valid_ips::read(file.path(), source)?;
     if list.follows_interfaces() {
         list = list.with_interfaces(addresses::networks());

@@ -39,7 +39,7 @@ use tracing::{error, info, warn};
 use crate::config::paths::{DaemonScope, RuntimeDirs};
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::os::process::privileges;
-use crate::os::process::restarts::FailedStarts;
+use crate::os::process::restarts::FailedStartCounter;
 use crate::os::shell;
 
 pub use files::{FilesError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
@@ -51,7 +51,7 @@ pub use startup::StartError;
 
 use log::{Log, LogStyle};
 use stalls::StallTracker;
-use startup::Resources;
+use startup::StartupResources;
 use threads::Threads;
 
 /// How a daemon is started.
@@ -73,7 +73,7 @@ pub struct StartOptions {
 #[must_use]
 pub fn runtime_dirs(source: &DaemonConfigSources, detached: bool) -> Vec<PathBuf> {
     let dirs = RuntimeDirs::for_user(&source.environment, privileges::current_uid());
-    match (source.realm, dirs.session) {
+    match (source.scope, dirs.session) {
         (DaemonScope::System, _) => vec![dirs.system],
         (DaemonScope::User, Some(session)) if !detached => vec![session],
         (DaemonScope::User, _) => dirs.detached,
@@ -91,11 +91,11 @@ pub fn run(options: StartOptions) -> Result<(), StartError> {
 }
 
 fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> Result<(), StartError> {
-    let resources = Resources::acquire(&options, log)?;
+    let resources = StartupResources::acquire(&options, log)?;
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])
         .map_err(|error| StartError::System { action: "wait for signals", error })?;
     install_abort_hook(log.clone());
-    let (network, keyed) = (options.settings.network.clone(), resources.keyring.is_keyed());
+    let (network, keyed) = (options.settings.network.clone(), resources.keyring.has_secret_key());
     let (interval, key) = (options.settings.interval.get(), options.settings.key.path().to_owned());
     let name = resources.name.clone();
     let address_status = match resources.address_tracker.no_address_reason() {
@@ -112,24 +112,24 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
         if keyed { "encrypted" } else { "open" },
     );
     if !keyed {
-        warn_open_network(&key);
+        warn_if_no_cluster_key(&key);
     }
-    notify::ready();
-    if let Some(failed_starts) = FailedStarts::from_env() {
+    notify::notify_ready();
+    if let Some(failed_starts) = FailedStartCounter::from_env() {
         failed_starts.reset();
     }
     wait_for_shutdown(&mut signals, &threads);
-    notify::stopping();
+    notify::notify_stopping();
     info!("stopping");
     threads.stop();
     Ok(())
 }
 
 /// Validates the configuration as the daemon's user and logs any warnings, without starting a daemon.
-pub fn check(settings: &DaemonSettings) -> Result<(), StartError> {
+pub fn check_config(settings: &DaemonSettings) -> Result<(), StartError> {
     let log =
         Log::start(settings.log, LogStyle::Bare, &StallTracker::default()).map_err(system_error("start a thread"))?;
-    let result = startup::check(settings);
+    let result = startup::check_config(settings);
     log.flush();
     result
 }
@@ -144,7 +144,7 @@ fn wait_for_shutdown(signals: &mut Signals, threads: &Threads) {
 }
 
 /// Warns that gossip is unauthenticated.
-fn warn_open_network(key: &Path) {
+fn warn_if_no_cluster_key(key: &Path) {
     let key = shell::quote_path(key);
     warn!(
         "this network is open: anyone who can reach its UDP port can join and send false data. \

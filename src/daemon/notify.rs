@@ -15,17 +15,17 @@ const SOCKET_ENV_VAR: &str = "NOTIFY_SOCKET";
 const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The daemon is serving clients and gossiping.
-pub(super) fn ready() {
+pub(super) fn notify_ready() {
     notify("READY=1\n");
 }
 
-/// A reload has begun; [`ready`] marks its end.
-pub(super) fn reloading() {
+/// A reload has begun; [`notify_ready`] marks its end.
+pub(super) fn notify_reloading() {
     notify("RELOADING=1\n");
 }
 
 /// Shutdown has begun.
-pub(super) fn stopping() {
+pub(super) fn notify_stopping() {
     notify("STOPPING=1\n");
 }
 

@@ -10,7 +10,7 @@ use crate::model::{NodeId, Timestamp};
 const ADVERTISE_DURATION: Duration = Duration::from_secs(60);
 
 /// Token bucket for the extra reports that placements trigger. Each report goes to all peers.
-const BURST: u32 = 8;
+const TOKEN_BUCKET_SIZE: u32 = 8;
 const REFILL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The most recent placements.
@@ -42,20 +42,20 @@ impl RecentPlacements {
         if refilled_tokens > 0 {
             (self.tokens_used, self.last_refill) = (self.tokens_used.saturating_sub(refilled_tokens), now);
         }
-        let has_token = self.tokens_used < BURST;
+        let has_token = self.tokens_used < TOKEN_BUCKET_SIZE;
         self.tokens_used += u32::from(has_token);
         has_token
     }
 
     /// Adds the recent placements to this host's facts.
-    pub fn add_to(&self, now: Timestamp, facts: &mut HostFacts) {
+    pub fn add_to_facts(&self, now: Timestamp, facts: &mut HostFacts) {
         let recent = self.entries.iter().filter(|(placed_at, ..)| now.since(*placed_at) < ADVERTISE_DURATION);
         let placements = recent.map(|(placed_at, target, jobs)| PlacedJobs {
             target: *target,
             jobs: *jobs,
             age_seconds: u8::try_from(now.since(*placed_at).as_secs()).unwrap_or(u8::MAX),
         });
-        PlacedJobs::add_to(&placements.collect::<Vec<_>>(), facts);
+        PlacedJobs::add_to_facts(&placements.collect::<Vec<_>>(), facts);
     }
 }
 
@@ -64,21 +64,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placement_reports_are_rate_limited() {
+    fn advertising_of_job_placements_is_rate_limited() {
         let mut placements = RecentPlacements::default();
         let at = |millis: u64| Timestamp::from_micros(1).after(Duration::from_millis(millis));
         let host = |number: u64| NodeId::from_bytes([number as u8 % 5; 6]);
         let reports = (0..1_000).filter(|number| placements.record(at(number * 20), host(*number), 1)).count();
         assert!((16..=19).contains(&reports), "{reports}");
         let mut facts = HostFacts::default();
-        placements.add_to(at(20_000), &mut facts);
+        placements.add_to_facts(at(20_000), &mut facts);
         let decoded = PlacedJobs::from_report(&facts.encode_report());
         assert!(
             decoded.iter().map(|placement| u32::from(placement.jobs)).sum::<u32>() == 16
                 && decoded.len() <= PLACEMENT_TARGETS_MAX
         );
         let mut later = HostFacts::default();
-        placements.add_to(at(90_000), &mut later);
+        placements.add_to_facts(at(90_000), &mut later);
         assert_eq!(later, HostFacts::default());
     }
 }

@@ -71,28 +71,28 @@ impl ReloadState {
 
 /// Returns `new` with the running values of the settings that need a restart, and logs those that differ.
 fn keep_startup_settings(running: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
-    fn keep<T: Clone + PartialEq>(key: &str, running: &T, new: &mut T) {
+    fn keep_running_value<T: Clone + PartialEq>(key: &str, running: &T, new: &mut T) {
         if running != new {
             warn!("restart the daemon to apply the new value of {key}");
             new.clone_from(running);
         }
     }
-    keep("log", &running.log, &mut new.log);
-    keep("[gossip] port", &running.port, &mut new.port);
-    keep("[gossip] interval", &running.interval, &mut new.interval);
-    keep("[gossip] network", &running.network, &mut new.network);
-    keep("[gossip] max_datagram", &running.max_datagram, &mut new.max_datagram);
-    keep("[gossip] authentic", &running.authentic, &mut new.authentic);
-    keep("[gossip] discovery", &running.discovery, &mut new.discovery);
-    keep("[host] collector", &running.collector, &mut new.collector);
-    keep("[host] advertise", &running.advertise, &mut new.advertise);
-    keep("[host] interface", &running.interface, &mut new.interface);
-    keep("[client] port", &running.client_port, &mut new.client_port);
-    keep("[client] tcp", &running.tcp, &mut new.tcp);
-    keep("[client] legacy_port", &running.legacy_port, &mut new.legacy_port);
-    keep("[sense] paths", &running.monitored_dirs, &mut new.monitored_dirs);
-    keep("[history] hours", &running.history_hours, &mut new.history_hours);
-    keep("[history] people", &running.history_records_users, &mut new.history_records_users);
+    keep_running_value("log", &running.log, &mut new.log);
+    keep_running_value("[gossip] port", &running.port, &mut new.port);
+    keep_running_value("[gossip] interval", &running.interval, &mut new.interval);
+    keep_running_value("[gossip] network", &running.network, &mut new.network);
+    keep_running_value("[gossip] max_datagram", &running.max_datagram, &mut new.max_datagram);
+    keep_running_value("[gossip] authentic", &running.signs_records, &mut new.signs_records);
+    keep_running_value("[gossip] discovery", &running.discovery, &mut new.discovery);
+    keep_running_value("[host] collector", &running.collector, &mut new.collector);
+    keep_running_value("[host] advertise", &running.advertise, &mut new.advertise);
+    keep_running_value("[host] interface", &running.interface, &mut new.interface);
+    keep_running_value("[client] port", &running.client_port, &mut new.client_port);
+    keep_running_value("[client] tcp", &running.tcp, &mut new.tcp);
+    keep_running_value("[client] legacy_port", &running.legacy_port, &mut new.legacy_port);
+    keep_running_value("[sense] paths", &running.monitored_dirs, &mut new.monitored_dirs);
+    keep_running_value("[history] hours", &running.history_hours, &mut new.history_hours);
+    keep_running_value("[history] people", &running.history_records_users, &mut new.history_records_users);
     new
 }
 
@@ -103,11 +103,11 @@ fn read_config(
 ) -> Result<ReloadedConfig, String> {
     let track_read = |path: &Path| {
         let guard = stalls.begin(&Arc::from(format!("reading {}", path.display())));
-        fuse::trial_read(path);
+        fuse::wait_for_read_by_child(path);
         guard
     };
     let settings_path =
-        DaemonPaths::for_scope(source.realm, &source.environment).map(|paths| paths.settings).unwrap_or_default();
+        DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let settings = {
         let _guard = track_read(&settings_path);
         keep_startup_settings(running, source.read().map_err(|error| error.to_string())?)

@@ -7,33 +7,35 @@ use std::{io, thread};
 
 use crossbeam::channel::{self, Receiver};
 
-use super::clients::snapshot::TooBusy;
-use super::command::{Call, CoreCommand, Operation};
+use super::clients::snapshot::CoreBusyError;
+use super::command::{CoreCommand, ReservationCall, ReservationOperation};
 use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
-use crate::cluster::gossip::Input;
+use crate::cluster::gossip::NodeInput;
 use crate::model::Timestamp;
-use crate::model::reservation::{HoldAnswer, Topic};
+use crate::model::reservation::{HoldAnswer, SubscriptionTopic};
 use crate::os::clock;
 use crate::os::process::processes;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
-use crate::scheduler::reservation::ledger::Owner;
+use crate::scheduler::reservation::ledger::ReservationOwner;
 use crate::wire::client::Reply;
 
 /// A core thread that takes longer to answer is stalled.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum time between two reports caused by reservations. Each report goes to all hosts.
-const REPORT_GAP: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Minimum time between runs of the timers while nothing is reserved or claimed.
-const IDLE_TICK: Duration = Duration::from_secs(1);
+const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of user names cached.
-const NAMES_MAX: usize = 256;
+const CACHED_USER_NAMES_MAX: usize = 256;
 
 /// Creates the two ends.
-pub(super) fn create_link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationService, ReservationLink)> {
+pub(super) fn create_service_and_handle(
+    core: WakingSender<CoreCommand>,
+) -> io::Result<(ReservationService, ReservationServiceHandle)> {
     let ((sender, events), waker) = (channel::unbounded(), Arc::new(Waker::new()?));
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
@@ -43,35 +45,35 @@ pub(super) fn create_link(core: WakingSender<CoreCommand>) -> io::Result<(Reserv
         next_report: clock::now(),
         is_report_due: false,
     };
-    Ok((service, ReservationLink { core, events, waker, unanswered: None }))
+    Ok((service, ReservationServiceHandle { core, events, waker, timed_out_call: None }))
 }
 
 /// The client thread's end.
 #[derive(Debug)]
-pub(crate) struct ReservationLink {
+pub(crate) struct ReservationServiceHandle {
     core: WakingSender<CoreCommand>,
-    events: Receiver<Topic>,
+    events: Receiver<SubscriptionTopic>,
     /// Readable when there are events, or the daemon is stopping.
     pub(super) waker: Arc<Waker>,
     /// A call that timed out. Until it is answered, further calls fail at once.
-    unanswered: Option<Receiver<Reply>>,
+    timed_out_call: Option<Receiver<Reply>>,
 }
 
-impl ReservationLink {
-    pub(super) fn call(&mut self, client: ClientProcess, operation: Operation) -> Reply {
-        if self.unanswered.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
+impl ReservationServiceHandle {
+    pub(super) fn call(&mut self, client: ClientProcess, operation: ReservationOperation) -> Reply {
+        if self.timed_out_call.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
             let (reply, replies) = channel::bounded(1);
             // The core thread ends only with the process.
-            let _ = self.core.send(CoreCommand::Reservation(Call { operation, client, reply }));
+            let _ = self.core.send(CoreCommand::Reservation(ReservationCall { operation, client, reply }));
             match replies.recv_timeout(CALL_TIMEOUT) {
                 Ok(reply) => return reply,
-                Err(_) => self.unanswered = Some(replies),
+                Err(_) => self.timed_out_call = Some(replies),
             }
         }
-        Reply::Refused(TooBusy.to_string())
+        Reply::Refused(CoreBusyError.to_string())
     }
 
-    pub fn take_events(&self) -> Vec<Topic> {
+    pub fn take_events(&self) -> Vec<SubscriptionTopic> {
         self.waker.clear();
         self.events.try_iter().collect()
     }
@@ -80,7 +82,7 @@ impl ReservationLink {
 /// The core thread's end.
 #[derive(Debug)]
 pub(super) struct ReservationService {
-    events: WakingSender<Topic>,
+    events: WakingSender<SubscriptionTopic>,
     names: UserNames,
     /// The reserved GPUs in the last report, those of them that had a user name, and the number of waiters.
     reported: ((u32, u32), usize),
@@ -91,25 +93,25 @@ pub(super) struct ReservationService {
 
 impl ReservationService {
     /// Answers a client.
-    pub fn handle_call(&mut self, transport: &mut Transport, call: Call, shares_names: bool) {
+    pub fn handle_call(&mut self, transport: &mut Transport, call: ReservationCall, shares_user_names: bool) {
         let (now, local_id, UserId(uid)) = (clock::now(), transport.membership.node().id(), call.client.user);
         let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_identified());
         let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
-            Operation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
+            ReservationOperation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
             // A running job is not checked, because the host's id changes with its address.
-            Operation::Hold(hold) if hold.host != local_id && hold.running_on == 0 => {
+            ReservationOperation::Hold(hold) if hold.host != local_id && hold.running_on == 0 => {
                 Reply::Held(HoldAnswer::WrongDaemon)
             }
-            Operation::Hold(hold) => {
-                let name = shares_names.then(|| self.names.get(uid)).flatten();
-                Reply::Held(endpoint.ledger.hold(now, hold, Owner { uid, pid, name }))
+            ReservationOperation::Hold(hold) => {
+                let name = shares_user_names.then(|| self.names.get(uid)).flatten();
+                Reply::Held(endpoint.ledger.hold(now, hold, ReservationOwner { uid, pid, name }))
             }
-            Operation::Release(request) => {
+            ReservationOperation::Release(request) => {
                 endpoint.ledger.release(now, request, uid);
                 Reply::Ack
             }
-            Operation::Subscribe(topic) => {
-                if topic == Topic::Sample && !endpoint.ledger.has_sample() {
+            ReservationOperation::Subscribe(topic) => {
+                if topic == SubscriptionTopic::Sample && !endpoint.ledger.has_sample() {
                     let _ = self.events.send(topic);
                 }
                 Reply::Ack
@@ -125,7 +127,7 @@ impl ReservationService {
         let is_idle = self.deadline(transport).is_none() && self.reported == Default::default();
         let is_due = !is_idle || self.next_idle_tick <= now;
         if is_due {
-            self.next_idle_tick = now.after(IDLE_TICK);
+            self.next_idle_tick = now.after(IDLE_TICK_INTERVAL);
             transport.membership.update_reservations(now, |endpoint| endpoint.tick(now, processes::is_alive));
         }
         transport.run_actions();
@@ -146,8 +148,8 @@ impl ReservationService {
         let state = (state, transport.membership.reservations().ledger.waiting_count());
         self.is_report_due |= std::mem::replace(&mut self.reported, state) != state;
         if self.is_report_due && self.next_report <= now {
-            (self.is_report_due, self.next_report) = (false, now.after(REPORT_GAP));
-            transport.handle_input(Input::LocalStateChanged);
+            (self.is_report_due, self.next_report) = (false, now.after(REPORT_INTERVAL_MIN));
+            transport.handle_input(NodeInput::LocalStateChanged);
         }
     }
 
@@ -170,7 +172,7 @@ struct UserNames(BTreeMap<u32, Arc<OnceLock<String>>>);
 impl UserNames {
     /// Looks the name up on another thread, because a name service can hang. The holder's next renewal finds the result.
     fn get(&mut self, uid: u32) -> Option<String> {
-        if self.0.len() >= NAMES_MAX && !self.0.contains_key(&uid) {
+        if self.0.len() >= CACHED_USER_NAMES_MAX && !self.0.contains_key(&uid) {
             // Start afresh: with one eviction at a time, two active users could keep displacing each other.
             self.0.clear();
         }
@@ -192,11 +194,11 @@ mod tests {
     #[test]
     fn full_name_cache_serves_active_users() {
         let entry = |uid| (uid, Arc::new(OnceLock::from("ada".to_owned())));
-        let mut names = UserNames((10..).take(NAMES_MAX).map(entry).collect());
+        let mut names = UserNames((10..).take(CACHED_USER_NAMES_MAX).map(entry).collect());
         assert_eq!(names.get(10).as_deref(), Some("ada"));
         for uid in [0, 1] {
             names.get(uid);
         }
-        assert!(names.0.contains_key(&0) && names.0.contains_key(&1) && names.0.len() <= NAMES_MAX);
+        assert!(names.0.contains_key(&0) && names.0.contains_key(&1) && names.0.len() <= CACHED_USER_NAMES_MAX);
     }
 }

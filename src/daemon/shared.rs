@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::log::Log;
-use super::net::seeds::SeedLine;
+use super::net::seeds::ResolvedSeedEntry;
 use super::stalls::StallTracker;
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -13,29 +13,29 @@ use crate::os::clock;
 /// The core uses only the atomics, so it never blocks here. The resolver and the client thread share the lock.
 #[derive(Debug)]
 pub(super) struct SharedState {
-    seeds: Mutex<Vec<SeedLine>>,
+    seeds: Mutex<Vec<ResolvedSeedEntry>>,
     /// Calls in progress that may block.
     pub stalls: StallTracker,
     pub log: Log,
     /// Time of the core's last iteration, in microseconds.
-    last_iteration: AtomicI64,
+    last_core_loop_time: AtomicI64,
     is_alone: AtomicBool,
 }
 
 impl SharedState {
     pub fn new(stalls: StallTracker, log: Log) -> Self {
-        let last_iteration = AtomicI64::new(clock::now().as_micros());
-        Self { seeds: Mutex::default(), stalls, log, last_iteration, is_alone: AtomicBool::new(true) }
+        let last_core_loop_time = AtomicI64::new(clock::now().as_micros());
+        Self { seeds: Mutex::default(), stalls, log, last_core_loop_time, is_alone: AtomicBool::new(true) }
     }
 
     /// The lines of machines.txt with their addresses.
-    pub fn seeds(&self) -> MutexGuard<'_, Vec<SeedLine>> {
+    pub fn seeds(&self) -> MutexGuard<'_, Vec<ResolvedSeedEntry>> {
         self.seeds.lock().expect("a panic ends the process")
     }
 
     /// Records an iteration of the core.
-    pub fn record_iteration(&self, is_alone: bool) {
-        self.last_iteration.store(clock::now().as_micros(), Ordering::Relaxed);
+    pub fn record_core_loop_iteration(&self, is_alone: bool) {
+        self.last_core_loop_time.store(clock::now().as_micros(), Ordering::Relaxed);
         self.is_alone.store(is_alone, Ordering::Relaxed);
     }
 
@@ -45,7 +45,7 @@ impl SharedState {
     }
 
     /// Time since the core's last iteration, normally at most a second.
-    pub fn time_since_iteration(&self, now: Timestamp) -> Duration {
-        now.since(Timestamp::from_micros(self.last_iteration.load(Ordering::Relaxed)))
+    pub fn time_since_core_loop(&self, now: Timestamp) -> Duration {
+        now.since(Timestamp::from_micros(self.last_core_loop_time.load(Ordering::Relaxed)))
     }
 }

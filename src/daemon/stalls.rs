@@ -11,10 +11,10 @@ pub(super) const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The calls in progress.
 #[derive(Clone, Debug, Default)]
-pub(super) struct StallTracker(Arc<Mutex<Vec<Entry>>>);
+pub(super) struct StallTracker(Arc<Mutex<Vec<TrackedCall>>>);
 
 #[derive(Debug)]
-struct Entry {
+struct TrackedCall {
     id: u64,
     description: Arc<str>,
     started_at: Timestamp,
@@ -22,38 +22,38 @@ struct Entry {
 
 /// One read or write, until the value is dropped.
 #[derive(Debug)]
-pub(super) struct OngoingCall {
+pub(super) struct OngoingCallGuard {
     tracker: StallTracker,
     id: u64,
 }
 
 impl StallTracker {
     /// Registers a call, described as in `reading /proc/loadavg`.
-    pub fn begin(&self, description: &Arc<str>) -> OngoingCall {
+    pub fn begin(&self, description: &Arc<str>) -> OngoingCallGuard {
         let mut entries = self.entries();
         // Entries are ordered by id, and therefore by start time.
         let id = entries.last().map_or(0, |last| last.id + 1);
-        entries.push(Entry { id, description: Arc::clone(description), started_at: clock::now() });
-        OngoingCall { tracker: self.clone(), id }
+        entries.push(TrackedCall { id, description: Arc::clone(description), started_at: clock::now() });
+        OngoingCallGuard { tracker: self.clone(), id }
     }
 
     /// Calls that have lasted at least [`STALL_THRESHOLD`], oldest first.
     pub fn stalled_calls(&self, now: Timestamp) -> Vec<BlockedOperation> {
         let entries = self.entries();
         let stalled = entries.iter().filter(|entry| now.since(entry.started_at) >= STALL_THRESHOLD);
-        let to_report = |entry: &Entry| BlockedOperation {
+        let to_report = |entry: &TrackedCall| BlockedOperation {
             what: entry.description.to_string(),
             since_hundredths: u64::try_from(now.since(entry.started_at).as_millis() / 10).unwrap_or(u64::MAX),
         };
         stalled.map(to_report).collect()
     }
 
-    fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
+    fn entries(&self) -> MutexGuard<'_, Vec<TrackedCall>> {
         self.0.lock().expect("a panic ends the process")
     }
 }
 
-impl Drop for OngoingCall {
+impl Drop for OngoingCallGuard {
     fn drop(&mut self) {
         self.tracker.entries().retain(|entry| entry.id != self.id);
     }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_stalled_calls_oldest_first_until_dropped() {
+    fn stalled_calls_are_listed_oldest_first_until_they_end() {
         let tracker = StallTracker::default();
         let (first, second) = (tracker.begin(&"one".into()), tracker.begin(&"two".into()));
         let stalled_after = |delay: Duration| -> Vec<String> {

@@ -22,9 +22,9 @@ use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::model::{HostName, HostNameError, NetworkList};
 use crate::os::clock;
-use crate::os::fs::runtime::{self, Access, ClaimError, ClientSocket, PidFile};
+use crate::os::fs::runtime::{self, ClientSocket, PidFile, SocketAccess, SocketSetupError};
 use crate::os::net::sockets::{BindError, GossipSockets};
-use crate::os::process::privileges::{self, Account, DropError, MemoryProtection};
+use crate::os::process::privileges::{self, Account, MemoryProtection, PrivilegeDropError};
 
 /// Why a daemon did not start.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub enum StartError {
     NotRoot,
     /// Root's privileges could not be given up.
     #[error(transparent)]
-    DropPrivileges(#[from] DropError),
+    DropPrivileges(#[from] PrivilegeDropError),
     /// The host name is invalid.
     #[error("this host's name '{name}' cannot be used: {error}")]
     HostName {
@@ -59,7 +59,7 @@ pub enum StartError {
     },
     /// The client socket cannot be created.
     #[error(transparent)]
-    ClientSocket(#[from] ClaimError),
+    ClientSocket(#[from] SocketSetupError),
     /// This host's address or metadata cannot be advertised.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -78,7 +78,7 @@ pub enum StartError {
 
 /// Everything that is acquired at startup.
 #[derive(Debug)]
-pub(super) struct Resources {
+pub(super) struct StartupResources {
     pub name: HostName,
     pub sockets: GossipSockets,
     pub listeners: Listeners,
@@ -97,15 +97,15 @@ pub(super) struct Listeners {
     /// The socket for group `peermon-admin`, which may drain this host.
     pub admin: Option<ClientSocket>,
     pub tcp: Option<TcpListener>,
-    pub legacy: Option<TcpListener>,
+    pub legacy_tcp: Option<TcpListener>,
     _pid: Option<PidFile>,
 }
 
-impl Resources {
+impl StartupResources {
     pub fn acquire(options: &StartOptions, log: &Log) -> Result<Self, StartError> {
         let settings = &options.settings;
         let file_limit = raise_file_limit();
-        let target_account = account_to_switch_to(settings.realm)?;
+        let target_account = account_to_switch_to(settings.scope)?;
         let name = host_name(settings)?;
         let sockets = GossipSockets::bind(address::listen_mode(settings), settings.port.get())?;
         let unsupported_options = sockets.unsupported_options();
@@ -116,14 +116,14 @@ impl Resources {
             );
         }
         let tcp = if settings.tcp { Some(listen_tcp(settings.client_port)?) } else { None };
-        let legacy = settings.legacy_port.map(listen_tcp).transpose()?;
+        let legacy_tcp = settings.legacy_port.map(listen_tcp).transpose()?;
         let dirs = runtime_dirs(&options.source, options.detached);
         // Create a sole candidate now: the system directory needs root.
         let sole_dir = if let [sole_dir] = &dirs[..] { Some(sole_dir) } else { None };
         let created_dir = sole_dir.map(|sole_dir| {
-            runtime::ensure_dir(sole_dir, socket_access(settings.realm), target_account).map(|()| sole_dir)
+            runtime::ensure_dir(sole_dir, socket_access(settings.scope), target_account).map(|()| sole_dir)
         });
-        drop_privileges(settings.realm, target_account)?;
+        drop_privileges(settings.scope, target_account)?;
 
         let InitialConfig { seed_hosts, allowed_networks, keyring, address_tracker } =
             InitialConfig::read(settings, name.clone())?;
@@ -131,7 +131,7 @@ impl Resources {
             Some(created_dir) => created_dir.and_then(|sole_dir| create_client_socket(settings, sole_dir)),
             None => runtime::in_first_usable_dir(&dirs, |dir| create_client_socket(settings, dir)),
         };
-        let listeners = Listeners { legacy, ..Listeners::open(options, log, socket_result, tcp)? };
+        let listeners = Listeners { legacy_tcp, ..Listeners::open(options, log, socket_result, tcp)? };
         Ok(Self { name, sockets, listeners, seed_hosts, allowed_networks, keyring, address_tracker, file_limit })
     }
 }
@@ -149,7 +149,7 @@ impl InitialConfig {
         let seed_hosts = read_seeds(settings)?;
         let allowed_networks = read_valid_ips(settings)?;
         let keyring = read_keyring(settings)?;
-        let seeds = seeds::literal_seeds(&seed_hosts);
+        let seeds = seeds::ip_literal_seeds(&seed_hosts);
         let address_tracker =
             AddressTracker::new(clock::now(), settings, seeds, allowed_networks.clone(), name, keyring.key_ids())?;
         Ok(Self { seed_hosts, allowed_networks, keyring, address_tracker })
@@ -157,10 +157,10 @@ impl InitialConfig {
 }
 
 /// Reads the configuration as the daemon's user. Ports and directories are not tried, because a daemon may be running.
-pub(super) fn check(settings: &DaemonSettings) -> Result<(), StartError> {
-    let target_account = account_to_switch_to(settings.realm)?;
+pub(super) fn check_config(settings: &DaemonSettings) -> Result<(), StartError> {
+    let target_account = account_to_switch_to(settings.scope)?;
     let name = host_name(settings)?;
-    drop_privileges(settings.realm, target_account)?;
+    drop_privileges(settings.scope, target_account)?;
     InitialConfig::read(settings, name).map(|files| files.address_tracker.warn_if_no_address())
 }
 
@@ -169,12 +169,12 @@ impl Listeners {
     fn open(
         options: &StartOptions,
         log: &Log,
-        socket_result: Result<ClientSocket, ClaimError>,
+        socket_result: Result<ClientSocket, SocketSetupError>,
         tcp: Option<TcpListener>,
     ) -> Result<Self, StartError> {
         let unix = match socket_result {
             Ok(socket) => Some(socket),
-            Err(ClaimError::Io { path, error }) if tcp.is_some() => {
+            Err(SocketSetupError::Io { path, error }) if tcp.is_some() => {
                 let port = options.settings.client_port;
                 warn!("no client socket (cannot create {}: {error}): clients use 127.0.0.1:{port}", path.display());
                 None
@@ -182,7 +182,7 @@ impl Listeners {
             Err(error) => return Err(error.into()),
         };
         let admin =
-            unix.as_ref().filter(|_| options.settings.realm == DaemonScope::System).and_then(create_admin_socket);
+            unix.as_ref().filter(|_| options.settings.scope == DaemonScope::System).and_then(create_admin_socket);
         let mut pid = None;
         if let (true, Some(socket)) = (options.detached, &unix) {
             runtime::spawn_touch_thread(socket.path());
@@ -192,7 +192,7 @@ impl Listeners {
                 warn!("cannot open the log file {}: {error}", path.display());
             }
         }
-        Ok(Self { unix, admin, tcp, legacy: None, _pid: pid })
+        Ok(Self { unix, admin, tcp, legacy_tcp: None, _pid: pid })
     }
 }
 
@@ -210,8 +210,8 @@ fn account_to_switch_to(realm: DaemonScope) -> Result<Option<Account>, StartErro
 }
 
 /// Drops privileges and protects the process memory. Must precede reading the key.
-fn drop_privileges(realm: DaemonScope, target_account: Option<Account>) -> Result<(), DropError> {
-    target_account.map_or(Ok(()), privileges::drop_to)?;
+fn drop_privileges(realm: DaemonScope, target_account: Option<Account>) -> Result<(), PrivilegeDropError> {
+    target_account.map_or(Ok(()), privileges::drop_privileges_to)?;
     privileges::protect_memory(match realm {
         DaemonScope::System => MemoryProtection::Full,
         DaemonScope::User => MemoryProtection::NoCoreDumps,
@@ -236,22 +236,22 @@ fn listen_tcp(port: Port) -> Result<TcpListener, StartError> {
     runtime::listen_tcp(address).map_err(|error| StartError::ClientPort { port, error })
 }
 
-fn socket_access(realm: DaemonScope) -> Access {
+fn socket_access(realm: DaemonScope) -> SocketAccess {
     match realm {
-        DaemonScope::System => Access::AllUsers,
-        DaemonScope::User => Access::Private,
+        DaemonScope::System => SocketAccess::AllUsers,
+        DaemonScope::User => SocketAccess::Private,
     }
 }
 
-fn create_client_socket(settings: &DaemonSettings, dir: &Path) -> Result<ClientSocket, ClaimError> {
-    ClientSocket::claim(dir, &settings.client_port.to_string(), socket_access(settings.realm))
+fn create_client_socket(settings: &DaemonSettings, dir: &Path) -> Result<ClientSocket, SocketSetupError> {
+    ClientSocket::bind_exclusive(dir, &settings.client_port.to_string(), socket_access(settings.scope))
 }
 
 /// Creates the administrators' socket next to `socket`, if their group exists.
 fn create_admin_socket(socket: &ClientSocket) -> Option<ClientSocket> {
     let group = privileges::admin_gid()?;
     let (dir, name) = (socket.path().parent()?, socket.path().with_extension("admin"));
-    let socket_result = ClientSocket::claim(dir, name.file_name()?.to_str()?, Access::Group(group));
+    let socket_result = ClientSocket::bind_exclusive(dir, name.file_name()?.to_str()?, SocketAccess::Group(group));
     socket_result
         .inspect_err(|error| warn!("only root can drain this host: {error} (is user peermon in group peermon-admin?)"))
         .ok()

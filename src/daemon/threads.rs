@@ -12,7 +12,7 @@ use super::clients::requests::{DaemonInfo, RequestHandler};
 use super::clients::snapshot::{REQUEST_QUEUE_CAPACITY, SnapshotReader, SnapshotRequest};
 use super::clients::{self, ClientListener};
 use super::command::CoreCommand;
-use super::core::Core;
+use super::core::CoreThread;
 use super::files::ConfigFiles;
 use super::log::Log;
 use super::net::transport::Transport;
@@ -21,10 +21,10 @@ use super::placements::RecentPlacements;
 use super::sensors::Sensors;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
-use super::sensors::helper::{self, CHECKS_DIR, FACTS_DIR, Helper};
+use super::sensors::helper::{self, CHECKS_DIR, FACTS_DIR, HelperProcessKind};
 use super::shared::SharedState;
 use super::stalls::StallTracker;
-use super::startup::{Listeners, Resources, StartError};
+use super::startup::{Listeners, StartError, StartupResources};
 use super::store::history::HistoryStore;
 use super::store::history_feed::HistoryFeed;
 use super::store::{drain, rename};
@@ -40,7 +40,7 @@ use crate::os::clock;
 use crate::os::entropy;
 use crate::os::process::privileges;
 use crate::scheduler::placement::pending::UserId;
-use crate::sensors::{LocalMachine, Metric, Slice};
+use crate::sensors::{LocalMachine, Metric, SystemdSlice};
 use crate::sensors::{gpu, programs};
 
 /// Backfill messages queued between two history samples: one peer's pieces plus some requests.
@@ -70,11 +70,11 @@ pub(super) struct Threads {
 impl Threads {
     pub fn start(
         options: StartOptions,
-        resources: Resources,
+        resources: StartupResources,
         stalls: StallTracker,
         log: Log,
     ) -> Result<Self, StartError> {
-        let Resources {
+        let StartupResources {
             name,
             sockets,
             listeners,
@@ -89,7 +89,7 @@ impl Threads {
         let now = clock::now();
         let (interval, max_datagram) = (settings.interval.get(), settings.max_datagram.get());
         let start_params = StartParams {
-            keys: SessionKeys::generate(entropy::random_bytes(), settings.authentic),
+            keys: SessionKeys::generate(entropy::random_bytes(), settings.signs_records),
             wall_seconds: clock::wall_seconds(),
             seed: entropy::random_u64(),
         };
@@ -99,33 +99,33 @@ impl Threads {
             collector,
             allowed_networks,
             hosts_max: HOSTS_MAX,
-            max_datagram,
+            max_datagram_bytes: max_datagram,
             disabled_mechanism: None,
         };
         let identity = address_tracker.identity().clone();
-        let use_discovery = settings.discovery && keyring.is_keyed();
+        let use_discovery = settings.discovery && keyring.has_secret_key();
         let membership =
             Membership::new(now, gossip_settings, identity, settings.network.as_str(), keyring, start_params);
         let (backfill_sender, backfill_receiver) = channel::bounded(BACKFILL_QUEUE_CAPACITY);
         let mut transport = Transport::new(now, membership, sockets, backfill_sender);
-        transport.membership.set_mute(address_tracker.no_address_reason().is_some());
+        transport.membership.set_messaging_disabled(address_tracker.no_address_reason().is_some());
         let waker = Arc::new(Waker::new().map_err(system_error("create an eventfd"))?);
         let (sender, command_receiver) = channel::unbounded();
         let commands = WakingSender { sender, waker: Arc::clone(&waker) };
         let shared = Arc::new(SharedState::new(stalls.clone(), log));
 
-        let slice = match settings.realm {
-            DaemonScope::System => Slice::Host,
-            DaemonScope::User => Slice::User,
+        let slice = match settings.scope {
+            DaemonScope::System => SystemdSlice::Host,
+            DaemonScope::User => SystemdSlice::User,
         };
         // Only a private daemon starts its own helpers. The system daemon's helpers are services.
         let paths = source.paths().ok();
-        let helper_socket = listeners.unix.as_ref().filter(|_| settings.realm == DaemonScope::User);
+        let helper_socket = listeners.unix.as_ref().filter(|_| settings.scope == DaemonScope::User);
         let helper_socket = helper_socket.map(|socket| socket.path().to_owned());
         let machine = LocalMachine::new(&proc_root, slice);
         let metrics = Metric::all(&machine, settings.monitored_dirs.clone());
         let drain_path = drain_file_path(&source, &settings);
-        if let (DaemonScope::User, Some(dir)) = (settings.realm, &source.environment.host_state_folder) {
+        if let (DaemonScope::User, Some(dir)) = (settings.scope, &source.environment.host_state_folder) {
             rename::adopt_previous_state(dir, settings.client_port.get());
         }
         let sensors = Sensors::start(machine.clone(), metrics, stalls, Arc::clone(&waker))
@@ -135,13 +135,13 @@ impl Threads {
         let (snapshot_replies, reply_receiver) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let (client_progress, reload_requested) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
         let (reservations, link) =
-            reservations::create_link(commands.clone()).map_err(system_error("create an eventfd"))?;
+            reservations::create_service_and_handle(commands.clone()).map_err(system_error("create an eventfd"))?;
         let (sender, samples) = channel::bounded(1);
         let (hours, path) = (settings.history_hours, drain_path.with_extension("history"));
         let history = (hours > 0)
             .then(|| HistoryStore::open(now, path, hours, settings.history_records_users, backfill_receiver, samples));
         let samples = WakingSender { sender, waker: Arc::clone(&link.waker) };
-        let mut core = Core {
+        let mut core = CoreThread {
             history: history.as_ref().map(|history| HistoryFeed { due: history.next_due(), samples }),
             reservations,
             transport,
@@ -161,10 +161,10 @@ impl Threads {
             omitted_facts: 0,
             health: HealthState::default(),
             recent_placements: RecentPlacements::default(),
-            drained: drain::read(&drain_path),
+            drain_record: drain::read(&drain_path),
             external_facts: ExternalFacts::default(),
             command_sender: commands.clone(),
-            client_progress: Arc::clone(&client_progress),
+            client_thread_progress: Arc::clone(&client_progress),
         };
         let snapshots = SnapshotReader::new(
             WakingSender { sender: request_sender, waker },
@@ -185,11 +185,11 @@ impl Threads {
                 daemon_user: UserId(privileges::current_uid()),
                 drain_path,
                 // A private daemon serves no other user, and the lookup would load the name service modules.
-                facts_user: (settings.realm == DaemonScope::System)
+                fact_program_user: (settings.scope == DaemonScope::System)
                     .then(privileges::fact_scripts_uid)
                     .flatten()
                     .map(UserId),
-                private_owner: (settings.realm == DaemonScope::User).then(|| UserId(privileges::current_uid())),
+                private_daemon_owner: (settings.scope == DaemonScope::User).then(|| UserId(privileges::current_uid())),
             };
             let handler = RequestHandler::new(Arc::clone(&shared), snapshots, info, commands.clone(), history, link);
             let max_clients = clients::clients_max(file_limit);
@@ -208,17 +208,24 @@ impl Threads {
             let shared = Arc::clone(&shared);
             spawn("seeds", move || {
                 let store_lines = |lines| *shared.seeds() = lines;
-                seeds::resolve(&resolver_requests, &commands, local, use_discovery, || shared.is_alone(), store_lines);
+                seeds::resolver_loop(
+                    &resolver_requests,
+                    &commands,
+                    local,
+                    use_discovery,
+                    || shared.is_alone(),
+                    store_lines,
+                );
             })?;
         }
         if let Some(socket) = helper_socket {
-            let gpus = gpu::has_any_gpu(&machine).then(|| Helper::Gpus(proc_root.clone()));
+            let gpus = gpu::has_any_gpu(&machine).then(|| HelperProcessKind::Gpus(proc_root.clone()));
             let dir = paths.map(|paths| paths.settings.with_file_name(FACTS_DIR));
             let is_needed = |dir: &PathBuf| {
                 let has_programs = |dir: &Path| !programs::list(dir).is_empty();
-                has_programs(dir) || has_programs(&dir.with_file_name(CHECKS_DIR)) || settings.has_checks
+                has_programs(dir) || has_programs(&dir.with_file_name(CHECKS_DIR)) || settings.has_health_checks
             };
-            let programs = dir.filter(is_needed).map(Helper::Programs);
+            let programs = dir.filter(is_needed).map(HelperProcessKind::Programs);
             for helper in gpus.into_iter().chain(programs) {
                 helper::start(&socket, helper).map_err(system_error("start peermon sense"))?;
             }
@@ -252,7 +259,7 @@ impl Threads {
 }
 
 fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
-    let dir = state_dir(settings.realm, &source.environment, privileges::current_uid());
+    let dir = state_dir(settings.scope, &source.environment, privileges::current_uid());
     dir.join(format!("{}.drained", settings.client_port))
 }
 
@@ -268,7 +275,7 @@ fn serve(
     let all_listeners: Vec<ClientListener<'_>> = unix
         .chain(admin)
         .chain(listeners.tcp.iter().map(ClientListener::Tcp))
-        .chain(listeners.legacy.iter().map(ClientListener::Legacy))
+        .chain(listeners.legacy_tcp.iter().map(ClientListener::Legacy))
         .collect();
     clients::serve(&all_listeners, stop, handler, max_clients, progress_flag);
 }

@@ -9,10 +9,12 @@ use domain::base::{Message, Rtype};
 
 use super::error::DnsError;
 use super::key::TsigKey;
-use super::message::{self, ADDRESS_TYPES, AddressChange, AddressSets, DATAGRAM_MAX, DnsReply, DnsRequest, EdnsMode};
+use super::message::{
+    self, ADDRESS_TYPES, AddressChange, AddressRecordSets, DATAGRAM_BYTES_MAX, DnsReply, DnsRequest, EdnsMode,
+};
 use super::name::OwnerName;
 use crate::model::SeededRng;
-use crate::os::net::resolver::Lookup;
+use crate::os::net::resolver::PendingNameLookups;
 
 /// The first retransmission timeout, which then doubles. A server writes an update to disk before it responds.
 const INITIAL_RETRY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -63,8 +65,8 @@ impl DnsClient {
     }
 
     /// The addresses that `owner` has in its zone.
-    pub fn read_addresses(&mut self, owner: &OwnerName) -> Result<AddressSets, DnsError> {
-        let mut sets = AddressSets::default();
+    pub fn read_addresses(&mut self, owner: &OwnerName) -> Result<AddressRecordSets, DnsError> {
+        let mut sets = AddressRecordSets::default();
         for rtype in ADDRESS_TYPES {
             let response = self.look_up(owner, rtype)?;
             match message::read_address_records(&response, owner, self.server(), &mut sets) {
@@ -80,7 +82,7 @@ impl DnsClient {
     fn is_wildcard_alias(&mut self, owner: &OwnerName) -> Result<bool, DnsError> {
         let Some(child) = owner.nonexistent_child() else { return Ok(false) };
         let response = self.look_up(&child, Rtype::A)?;
-        let result = message::read_address_records(&response, &child, self.server(), &mut AddressSets::default());
+        let result = message::read_address_records(&response, &child, self.server(), &mut AddressRecordSets::default());
         Ok(matches!(result, Err(DnsError::Alias { .. })))
     }
 
@@ -91,7 +93,7 @@ impl DnsClient {
             client.send(&request)
         };
         let response = send_query(self);
-        if self.edns == EdnsMode::Enabled && message::is_unsupported(&response) {
+        if self.edns == EdnsMode::Enabled && message::is_edns_unsupported(&response) {
             self.edns = EdnsMode::Disabled;
             return send_query(self);
         }
@@ -110,7 +112,7 @@ impl DnsClient {
     }
 
     fn send(&mut self, request: &DnsRequest) -> Result<Message<Vec<u8>>, DnsError> {
-        if request.bytes.len() > DATAGRAM_MAX {
+        if request.bytes.len() > DATAGRAM_BYTES_MAX {
             let (server, bytes) = (self.server(), request.bytes.len());
             return self.send_tcp(request).map_err(|failure| match failure {
                 TcpFailure::Server(error) => error,
@@ -118,8 +120,8 @@ impl DnsClient {
             });
         }
         let mut retry_timeout = INITIAL_RETRY_TIMEOUT;
-        let mut refusals = 0;
-        let mut forged = None;
+        let mut refusal_count = 0;
+        let mut unverified_response = None;
         // Keep the sockets, so that a response still counts after the request has been retransmitted.
         let mut sockets: Vec<Option<UdpSocket>> = self.addresses.iter().map(|_| None).collect();
         loop {
@@ -135,26 +137,26 @@ impl DnsClient {
                     });
                 }
                 Ok(DnsReply::Invalid(reason)) => {
-                    refusals = 0;
-                    forged = Some((self.server(), reason));
+                    refusal_count = 0;
+                    unverified_response = Some((self.server(), reason));
                     "timed out".to_owned()
                 }
                 Err(error) if is_timeout(&error) => {
                     // A server may be listening here; a refusal from another address says nothing about this one.
-                    refusals = 0;
+                    refusal_count = 0;
                     "timed out".to_owned()
                 }
                 Err(error) => {
-                    refusals += 1;
+                    refusal_count += 1;
                     error.to_string()
                 }
             };
             // If the port is closed, one retry is enough for a server that is restarting.
-            let should_give_up = Instant::now() >= self.deadline || refusals > self.addresses.len();
-            match (should_give_up, forged.take()) {
+            let should_give_up = Instant::now() >= self.deadline || refusal_count > self.addresses.len();
+            match (should_give_up, unverified_response.take()) {
                 (true, Some((server, reason))) => return Err(DnsError::Forged { server, reason }),
                 (true, None) => return Err(DnsError::NoAnswer { server: self.server(), reason }),
-                (false, previous) => forged = previous,
+                (false, previous) => unverified_response = previous,
             }
             self.address_index = (self.address_index + 1) % self.addresses.len();
             if self.address_index == 0 {
@@ -190,7 +192,7 @@ impl DnsClient {
         read_exact(&mut len)?;
         let mut bytes = vec![0; u16::from_be_bytes(len).into()];
         read_exact(&mut bytes)?;
-        match request.classify(&bytes, server, wall_seconds()) {
+        match request.classify_response(&bytes, server, wall_seconds()) {
             DnsReply::Response(response) => Ok(response),
             DnsReply::Error(error) | DnsReply::Unsigned(error) => Err(TcpFailure::Server(error)),
             DnsReply::Truncated => Err(TcpFailure::Io("the TCP reply was truncated too".to_owned())),
@@ -230,15 +232,19 @@ fn send_udp(
             socket.recv(&mut buffer)
         };
         match (received, fallback) {
-            (Ok(len), previous) => match (request.classify(&buffer[..len], server, wall_seconds()), previous) {
-                (DnsReply::Unsigned(error), _) => {
-                    deadline = deadline.min(Instant::now() + SIGNED_RESPONSE_WAIT);
-                    fallback = Some(DnsReply::Unsigned(error));
+            (Ok(len), previous) => {
+                match (request.classify_response(&buffer[..len], server, wall_seconds()), previous) {
+                    (DnsReply::Unsigned(error), _) => {
+                        deadline = deadline.min(Instant::now() + SIGNED_RESPONSE_WAIT);
+                        fallback = Some(DnsReply::Unsigned(error));
+                    }
+                    (DnsReply::Invalid(_), Some(DnsReply::Unsigned(error))) => {
+                        fallback = Some(DnsReply::Unsigned(error))
+                    }
+                    (DnsReply::Invalid(reason), _) => fallback = Some(DnsReply::Invalid(reason)),
+                    (other, _) => return Ok(other),
                 }
-                (DnsReply::Invalid(_), Some(DnsReply::Unsigned(error))) => fallback = Some(DnsReply::Unsigned(error)),
-                (DnsReply::Invalid(reason), _) => fallback = Some(DnsReply::Invalid(reason)),
-                (other, _) => return Ok(other),
-            },
+            }
             (Err(error), Some(previous)) if is_timeout(&error) => return Ok(previous),
             (Err(error), previous) if error.kind() == io::ErrorKind::Interrupted => fallback = previous,
             (Err(error), _) => return Err(error),
@@ -266,8 +272,10 @@ fn is_timeout(error: &io::Error) -> bool {
 
 fn resolve(name: &str, port: u16, timeout: Duration) -> Result<Vec<SocketAddr>, DnsError> {
     let resolve_error = |reason: &str| DnsError::NoSuchServer { name: name.to_owned(), reason: reason.to_owned() };
-    let (_, result) =
-        Lookup::start([name]).answers(timeout).next().ok_or_else(|| resolve_error("the resolver timed out"))?;
+    let (_, result) = PendingNameLookups::start([name])
+        .answers(timeout)
+        .next()
+        .ok_or_else(|| resolve_error("the resolver timed out"))?;
     let mut addresses = result.map_err(|error| resolve_error(&error.to_string()))?;
     if addresses.is_empty() {
         return Err(resolve_error("it has no address"));

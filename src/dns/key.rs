@@ -111,24 +111,30 @@ mod tests {
     const SECRET: &str = "MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTI=";
 
     #[track_caller]
-    fn check(text: &str, expected: &str) {
+    fn assert_parses_to(text: &str, expected: &str) {
         let parsed = TsigKey::parse(text).map(|key| format!("{key:?}"));
         assert_eq!(parsed.as_deref(), Ok(expected), "{text}");
     }
 
     #[test]
-    fn parses_block_and_colon_formats_with_comments() {
+    fn parses_tsig_keys_in_bind_block_and_colon_formats() {
         let expected = "TsigKey(hmac-sha256 peermon-key)";
-        check(&format!("key \"peermon-key\" {{\n\talgorithm hmac-sha256;\n\tsecret \"{SECRET}\";\n}};\n"), expected);
-        check(&format!("key peermon-key{{secret {SECRET};algorithm HMAC-SHA256;}}"), expected);
-        check(
+        assert_parses_to(
+            &format!("key \"peermon-key\" {{\n\talgorithm hmac-sha256;\n\tsecret \"{SECRET}\";\n}};\n"),
+            expected,
+        );
+        assert_parses_to(&format!("key peermon-key{{secret {SECRET};algorithm HMAC-SHA256;}}"), expected);
+        assert_parses_to(
             &format!("# one\n// two\n/* three {{ */ key peermon-key {{ algorithm hmac-sha256; secret {SECRET}; }};"),
             expected,
         );
-        check(&format!("hmac-sha256:peermon-key:{SECRET}\n"), expected);
-        check(&format!("# ours\nhmac-sha256:peermon-key.:{SECRET}\n"), expected);
-        check(&format!("hmac-sha384:k:{SECRET}"), "TsigKey(hmac-sha384 k)");
-        check(&format!("key k {{ algorithm hmac-sha512; secret \"{SECRET}\"; }};"), "TsigKey(hmac-sha512 k)");
+        assert_parses_to(&format!("hmac-sha256:peermon-key:{SECRET}\n"), expected);
+        assert_parses_to(&format!("# ours\nhmac-sha256:peermon-key.:{SECRET}\n"), expected);
+        assert_parses_to(&format!("hmac-sha384:k:{SECRET}"), "TsigKey(hmac-sha384 k)");
+        assert_parses_to(
+            &format!("key k {{ algorithm hmac-sha512; secret \"{SECRET}\"; }};"),
+            "TsigKey(hmac-sha512 k)",
+        );
     }
 
     #[test]
@@ -158,7 +164,7 @@ mod tests {
             format!("k. IN KEY 512 3 163 {} {}\n", &SECRET[..20], &SECRET[20..]),
             format!("k. 3600 IN KEY 512 3 163 {SECRET}\n"),
         ] {
-            check(&text, "TsigKey(hmac-sha256 k)");
+            assert_parses_to(&text, "TsigKey(hmac-sha256 k)");
         }
     }
 

@@ -16,15 +16,15 @@ use super::key::TsigKey;
 use super::name::{OwnerName, Zone};
 
 /// The largest message, limited by the 16-bit length field in TCP.
-const MESSAGE_MAX: usize = 65_535;
+const MESSAGE_BYTES_MAX: usize = 65_535;
 
 /// The largest UDP message sent or requested: the size from DNS Flag Day 2020, which is below all common MTUs. Larger
 /// messages use TCP.
-pub(super) const DATAGRAM_MAX: usize = 1232;
+pub(super) const DATAGRAM_BYTES_MAX: usize = 1232;
 
 /// The addresses of a name.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct AddressSets {
+pub struct AddressRecordSets {
     /// The addresses in its A and AAAA record sets.
     pub addresses: BTreeSet<IpAddr>,
     /// Their distinct TTLs. There is only one unless another updater wrote one of the sets.
@@ -33,7 +33,7 @@ pub struct AddressSets {
     pub alias: Option<String>,
 }
 
-impl AddressSets {
+impl AddressRecordSets {
     /// Whether the name has these addresses, with this time to live.
     #[must_use]
     pub fn matches(&self, addresses: &BTreeSet<IpAddr>, ttl: u32) -> bool {
@@ -111,7 +111,7 @@ pub(super) fn build_query(
         let mut additional = question.additional();
         match edns {
             EdnsMode::Enabled => additional.opt(|opt| {
-                opt.set_udp_payload_size(DATAGRAM_MAX as u16);
+                opt.set_udp_payload_size(DATAGRAM_BYTES_MAX as u16);
                 Ok(())
             })?,
             EdnsMode::Disabled => {}
@@ -159,7 +159,7 @@ pub(super) fn build_update(
 fn builder(id: u16, opcode: Opcode) -> MessageBuilder<MessageBuffer> {
     let mut builder =
         MessageBuilder::from_target(StaticCompressor::new(Vec::new())).expect("writing a header to a Vec cannot fail");
-    builder.set_push_limit(MESSAGE_MAX);
+    builder.set_push_limit(MESSAGE_BYTES_MAX);
     builder.header_mut().set_id(id);
     builder.header_mut().set_opcode(opcode);
     builder
@@ -195,7 +195,7 @@ impl DnsRequest {
     }
 
     /// Classifies `bytes`, received from `server` at Unix time `now`.
-    pub fn classify(&self, bytes: &[u8], server: SocketAddr, now: u64) -> DnsReply {
+    pub fn classify_response(&self, bytes: &[u8], server: SocketAddr, now: u64) -> DnsReply {
         let invalid = |reason: &str| DnsReply::Invalid(reason.to_owned());
         let (Ok(mut response), Ok(sent)) =
             (Message::from_octets(bytes.to_vec()), Message::from_octets(self.bytes.as_slice()))
@@ -244,7 +244,7 @@ fn is_error(code: Rcode) -> bool {
 }
 
 /// Whether the server did not understand the request (RFC 6891, 7).
-pub(super) fn is_unsupported(response: &Result<Message<Vec<u8>>, DnsError>) -> bool {
+pub(super) fn is_edns_unsupported(response: &Result<Message<Vec<u8>>, DnsError>) -> bool {
     match response {
         Ok(response) => matches!(response.header().rcode(), Rcode::FORMERR | Rcode::NOTIMP),
         Err(DnsError::Unsigned { code, .. }) => code == "FORMERR" || code == "NOTIMP",
@@ -257,7 +257,7 @@ pub(super) fn read_address_records(
     response: &Message<Vec<u8>>,
     owner: &OwnerName,
     server: SocketAddr,
-    sets: &mut AddressSets,
+    sets: &mut AddressRecordSets,
 ) -> Result<(), DnsError> {
     let code = response.header().rcode();
     if !matches!(code, Rcode::NOERROR | Rcode::NXDOMAIN) {
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn update_has_prerequisites_and_replaces_both_sets() {
+    fn update_has_prerequisites_and_replaces_a_and_aaaa_records() {
         let change = AddressChange {
             owner: owner(),
             old_addresses: addresses(&["192.0.2.1", "192.0.2.2"]),
@@ -410,16 +410,16 @@ mod tests {
     #[test]
     fn bit_flips_cannot_alter_signed_response() {
         let (request, bytes, signature_offset) = query_and_response();
-        let DnsReply::Response(genuine) = request.classify(&bytes, server(), NOW) else {
+        let DnsReply::Response(genuine) = request.classify_response(&bytes, server(), NOW) else {
             panic!("genuine reply rejected")
         };
-        let mut sets = AddressSets::default();
+        let mut sets = AddressRecordSets::default();
         read_address_records(&genuine, &owner(), server(), &mut sets).unwrap();
         assert!(sets.matches(&addresses(&["192.0.2.1"]), 30));
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            if let DnsReply::Response(response) = request.classify(&flipped, server(), NOW) {
+            if let DnsReply::Response(response) = request.classify_response(&flipped, server(), NOW) {
                 // Some bits of the TSIG record are insignificant, such as letter case in the key name.
                 assert!(bit / 8 >= signature_offset, "bit {bit}");
                 assert_eq!(
@@ -435,14 +435,14 @@ mod tests {
     fn rejects_response_with_wrong_id_or_time() {
         let (request, bytes, _) = query_and_response();
         let other = build_query(8, (&owner(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW).unwrap();
-        assert!(matches!(other.classify(&bytes, server(), NOW), DnsReply::Invalid(_)));
+        assert!(matches!(other.classify_response(&bytes, server(), NOW), DnsReply::Invalid(_)));
         let same_id = build_query(7, (&owner(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW + 1).unwrap();
-        assert!(matches!(same_id.classify(&bytes, server(), NOW), DnsReply::Invalid(_)));
+        assert!(matches!(same_id.classify_response(&bytes, server(), NOW), DnsReply::Invalid(_)));
         for now in [NOW - 301, NOW + 301] {
-            assert!(matches!(request.classify(&bytes, server(), now), DnsReply::Invalid(_)));
+            assert!(matches!(request.classify_response(&bytes, server(), now), DnsReply::Invalid(_)));
         }
         for now in [NOW - 300, NOW + 300] {
-            assert!(matches!(request.classify(&bytes, server(), now), DnsReply::Response(_)));
+            assert!(matches!(request.classify_response(&bytes, server(), now), DnsReply::Response(_)));
         }
     }
 
@@ -454,8 +454,8 @@ mod tests {
             let spliced: Vec<u8> = response[..split_at].iter().copied().chain(bytes.iter().copied()).collect();
             for request in [&signed, &unsigned] {
                 for bytes in [&bytes, &spliced] {
-                    if let DnsReply::Response(response) = request.classify(bytes, server(), NOW) {
-                        let _ = read_address_records(&response, &owner(), server(), &mut AddressSets::default());
+                    if let DnsReply::Response(response) = request.classify_response(bytes, server(), NOW) {
+                        let _ = read_address_records(&response, &owner(), server(), &mut AddressRecordSets::default());
                         let _ = is_update_applied(&response, owner().zone(), server());
                     }
                 }

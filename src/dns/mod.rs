@@ -17,7 +17,7 @@ mod services;
 pub use error::DnsError;
 pub use exchange::{DnsClient, Server};
 pub use key::{TsigKey, TsigKeyError};
-pub use message::{AddressChange, AddressSets};
+pub use message::{AddressChange, AddressRecordSets};
 pub use name::{NameError, OwnerName, Zone};
 pub use script::nsupdate_script;
 pub use services::Resolvers;

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use domain::base::Name;
 
 /// The maximum length of a label.
-const LABEL_MAX: usize = 63;
+const LABEL_LEN_MAX: usize = 63;
 
 /// The maximum length of a name, without the trailing dot.
-const NAME_MAX: usize = 253;
+const NAME_LEN_MAX: usize = 253;
 
 /// Why a name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,10 +18,10 @@ pub enum NameError {
     #[error("'{0}' is not a DNS name: empty label")]
     Empty(String),
     /// A label is too long.
-    #[error("'{0}…' is not a DNS name: a label has at most {LABEL_MAX} characters")]
+    #[error("'{0}…' is not a DNS name: a label has at most {LABEL_LEN_MAX} characters")]
     LabelTooLong(String),
     /// The name is too long.
-    #[error("a DNS name has at most {NAME_MAX} characters, and '{0}…' has more")]
+    #[error("a DNS name has at most {NAME_LEN_MAX} characters, and '{0}…' has more")]
     TooLong(String),
     /// It contains a character other than letters, digits, `-` and `_`.
     #[error("'{0}' is not a DNS name: only letters, digits, '-' and '_' are allowed in a label")]
@@ -135,11 +135,11 @@ fn parse(text: &str) -> Result<String, NameError> {
         if !label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')) {
             return Err(NameError::Character(excerpt(text)));
         }
-        if label.len() > LABEL_MAX {
+        if label.len() > LABEL_LEN_MAX {
             return Err(NameError::LabelTooLong(excerpt(label)));
         }
     }
-    if name.len() > NAME_MAX {
+    if name.len() > NAME_LEN_MAX {
         return Err(NameError::TooLong(excerpt(name)));
     }
     Ok(name.to_ascii_lowercase())
@@ -166,17 +166,17 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(name: &str, zone: &str, expected: &str) {
+    fn assert_owner_name(name: &str, zone: &str, expected: &str) {
         assert_eq!(owner(name, zone).as_deref(), Ok(expected), "{name} in {zone}");
     }
 
     #[test]
     fn accepts_label_or_full_name_in_any_case() {
-        check("peermon", "cs.example.edu", "peermon.cs.example.edu");
-        check("peermon.cs.example.edu", "cs.example.edu", "peermon.cs.example.edu");
-        check("PeerMon.CS.example.edu.", "cs.EXAMPLE.edu.", "peermon.cs.example.edu");
-        check("a.b.cs.example.edu", "cs.example.edu", "a.b.cs.example.edu");
-        check("test", "lab.test", "test.lab.test");
+        assert_owner_name("peermon", "cs.example.edu", "peermon.cs.example.edu");
+        assert_owner_name("peermon.cs.example.edu", "cs.example.edu", "peermon.cs.example.edu");
+        assert_owner_name("PeerMon.CS.example.edu.", "cs.EXAMPLE.edu.", "peermon.cs.example.edu");
+        assert_owner_name("a.b.cs.example.edu", "cs.example.edu", "a.b.cs.example.edu");
+        assert_owner_name("test", "lab.test", "test.lab.test");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use domain::base::{Message, MessageBuilder, Name, Rtype};
 use domain::rdata::Srv;
 
-use super::message::DATAGRAM_MAX;
+use super::message::DATAGRAM_BYTES_MAX;
 
 /// The port of name servers.
 const DNS_PORT: u16 = 53;
@@ -82,7 +82,7 @@ fn exchange(server: SocketAddr, query: &[u8]) -> Option<Vec<u8>> {
     socket.connect(server).ok()?;
     socket.set_read_timeout(Some(QUERY_TIMEOUT)).ok()?;
     socket.send(query).ok()?;
-    let mut response = vec![0; DATAGRAM_MAX];
+    let mut response = vec![0; DATAGRAM_BYTES_MAX];
     let length = socket.recv(&mut response).ok()?;
     response.truncate(length);
     Some(response)

@@ -4,16 +4,16 @@
 //! number and a byte string, in ascending order. Absent facts take no space.
 
 use super::FACTS;
-use super::fact::{Encoding, Kind};
+use super::fact::{Encoding, FactKind};
 use crate::model::cbor::limits::REPORT_MAX;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{Body, Label, LocalSample, OptionalFacts};
 
 /// Upper bound on the encoded size of a fact's number and length.
-const FACT_HEADER_MAX: usize = 5;
+const FACT_HEADER_BYTES_MAX: usize = 5;
 
 /// Upper bound on the size of a report without its body: host id, hash-chain link, sequence number and flags.
-const REPORT_HEADER_MAX: usize = 64;
+const REPORT_HEADER_BYTES_MAX: usize = 64;
 
 /// A host's reported load. `None` means unreadable, which is distinct from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -56,9 +56,9 @@ impl HostFacts {
         let mut facts = Self::default();
         let mut unreadable = 0;
         if let Some(report) = report {
-            (facts.report_facts, unreadable) = facts.read(Kind::Report, report);
+            (facts.report_facts, unreadable) = facts.read(FactKind::Report, report);
         }
-        let (metadata_facts, unreadable_metadata) = facts.read(Kind::Metadata, metadata);
+        let (metadata_facts, unreadable_metadata) = facts.read(FactKind::Metadata, metadata);
         facts.metadata_facts = metadata_facts;
         (facts, unreadable + unreadable_metadata)
     }
@@ -66,20 +66,20 @@ impl HostFacts {
     /// Encodes the report body.
     #[must_use]
     pub fn encode_report(&self) -> Body {
-        let body = self.write(Kind::Report, &self.report_facts);
-        if REPORT_HEADER_MAX + body.0.len() <= REPORT_MAX {
+        let body = self.write(FactKind::Report, &self.report_facts);
+        if REPORT_HEADER_BYTES_MAX + body.0.len() <= REPORT_MAX {
             return body;
         }
         // An oversized report would not be sent at all. The spelling of custom numbers is expendable.
         let mut essential = self.report_facts.clone();
-        essential.remove(super::custom::PRINTED.number);
-        self.write(Kind::Report, &essential)
+        essential.remove(super::custom::ORIGINAL_TEXT_FACT.number);
+        self.write(FactKind::Report, &essential)
     }
 
     /// Encodes the metadata body.
     #[must_use]
     pub fn encode_metadata(&self) -> Body {
-        self.write(Kind::Metadata, &self.metadata_facts)
+        self.write(FactKind::Metadata, &self.metadata_facts)
     }
 
     /// Builds the sample to publish, marking what has changed since `published`.
@@ -91,8 +91,8 @@ impl HostFacts {
             quick: self.encode_report(),
             slow: self.encode_metadata(),
             not_offered: self.refuses_work,
-            is_urgent: self.refuses_work != published.refuses_work || has_urgent_change(Kind::Report),
-            outdates_card: has_urgent_change(Kind::Metadata),
+            is_urgent: self.refuses_work != published.refuses_work || has_urgent_change(FactKind::Report),
+            outdates_card: has_urgent_change(FactKind::Metadata),
         }
     }
 
@@ -102,7 +102,7 @@ impl HostFacts {
         loop {
             let (mut len, mut last) = (0, None);
             for (number, bytes) in self.metadata_facts.iter() {
-                (len, last) = (len + FACT_HEADER_MAX + bytes.len(), Some(number));
+                (len, last) = (len + FACT_HEADER_BYTES_MAX + bytes.len(), Some(number));
             }
             match last.filter(|_| len > max_len) {
                 Some(last) => self.metadata_facts.remove(last),
@@ -112,7 +112,7 @@ impl HostFacts {
         }
     }
 
-    fn write(&self, kind: Kind, optional: &OptionalFacts) -> Body {
+    fn write(&self, kind: FactKind, optional: &OptionalFacts) -> Body {
         let mut out = Writer::default();
         for fact in FACTS.iter().filter(|fact| fact.kind == kind) {
             if let Encoding::Item { write, .. } = fact.encoding {
@@ -127,7 +127,7 @@ impl HostFacts {
     }
 
     /// Decodes a body. Returns the optional facts and the number of undecodable ones.
-    fn read(&mut self, kind: Kind, body: &Body) -> (OptionalFacts, u32) {
+    fn read(&mut self, kind: FactKind, body: &Body) -> (OptionalFacts, u32) {
         let mut reader = Reader::new(&body.0);
         let mut unreadable = 0;
         for fact in FACTS.iter().filter(|fact| fact.kind == kind) {
@@ -155,7 +155,11 @@ impl HostFacts {
 
 /// Reads the next optional fact. Returns false if it is a known fact that cannot be decoded, and fails if the rest of
 /// the body is unreadable.
-fn read_optional_fact(kind: Kind, reader: &mut Reader<'_>, optional: &mut OptionalFacts) -> Result<bool, CborError> {
+fn read_optional_fact(
+    kind: FactKind,
+    reader: &mut Reader<'_>,
+    optional: &mut OptionalFacts,
+) -> Result<bool, CborError> {
     let (number, bytes) = (reader.uint()?, reader.bytes()?);
     if optional.iter().last().is_some_and(|(last, _)| last >= number) {
         return Err(CborError::OutOfRange);

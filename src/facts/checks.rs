@@ -2,12 +2,12 @@
 //! is limited so that a faulty check or a common fault cannot drain the whole cluster.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value, text};
 use crate::model::{HostState, HostView, NodeId};
 
 /// The worst result. Layout: level (1 byte), reason.
-const NUMBER: u32 = 28;
+const FACT_NUMBER: u32 = 28;
 
 /// The remaining results. Layout: for each, a length (1 byte) and the layout above.
 const OTHERS_NUMBER: u32 = 48;
@@ -17,35 +17,39 @@ const OTHERS_MAX: usize = 7;
 const OTHERS_BYTES_MAX: usize = 126;
 
 /// Maximum length of the message.
-const REASON_MAX: usize = 64;
+const REASON_LEN_MAX: usize = 64;
 
 /// Checks may drain one in this many hosts, and always at least one.
-const HOSTS_PER_DRAIN: usize = 5;
+const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
 
 pub(super) const FACT: Fact = Fact::optional(
-    NUMBER,
-    Kind::Metadata,
+    FACT_NUMBER,
+    FactKind::Metadata,
     &[
         Field::new("check", "CHECK", "message of the worst health check; empty if all pass", Unit::Text, |host| {
-            text(CheckResult::from_host(host).map(|result| result.reason).unwrap_or_default())
+            text(HealthCheckResult::from_host(host).map(|result| result.reason).unwrap_or_default())
         })
-        .shown_in(Section::Health, "Check"),
+        .with_detail_row(Section::Health, "Check"),
         Field::new(
             "failing",
             "FAILING",
             "whether a health check is failing (warnings do not count)",
             Unit::Flag,
-            |host| Value::Flag(CheckResult::from_host(host).is_some_and(|result| result.level != CheckLevel::Warning)),
+            |host| {
+                Value::Flag(
+                    HealthCheckResult::from_host(host).is_some_and(|result| result.level != HealthCheckLevel::Warning),
+                )
+            },
         )
-        .shown_in(Section::Health, "Check failing"),
+        .with_detail_row(Section::Health, "Check failing"),
     ],
     |bytes| read(bytes).is_some(),
-    |published, current| published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER),
+    |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),
 );
 
 pub(super) const OTHERS: Fact = Fact::optional(
     OTHERS_NUMBER,
-    Kind::Metadata,
+    FactKind::Metadata,
     &[],
     |bytes| read_others(bytes).is_some(),
     |published, current| published.metadata_facts.get(OTHERS_NUMBER) != current.metadata_facts.get(OTHERS_NUMBER),
@@ -53,7 +57,7 @@ pub(super) const OTHERS: Fact = Fact::optional(
 
 /// The severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CheckLevel {
+pub enum HealthCheckLevel {
     /// A warning.
     Warning = 1,
     /// A failure, which should drain the host.
@@ -64,31 +68,31 @@ pub enum CheckLevel {
 
 /// The result of a check that does not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CheckResult {
+pub struct HealthCheckResult {
     /// The severity.
-    pub level: CheckLevel,
+    pub level: HealthCheckLevel,
     /// The check's name and message.
     pub reason: String,
 }
 
-impl CheckResult {
+impl HealthCheckResult {
     /// Creates the result of `check`.
     #[must_use]
-    pub fn new(level: CheckLevel, check: &str, message: &str) -> Self {
+    pub fn new(level: HealthCheckLevel, check: &str, message: &str) -> Self {
         let reason = format!("{check}: {message}");
         let plain = reason.chars().filter(|char| *char == ' ' || char.is_ascii_graphic());
-        Self { level, reason: plain.take(REASON_MAX).collect::<String>().trim().to_owned() }
+        Self { level, reason: plain.take(REASON_LEN_MAX).collect::<String>().trim().to_owned() }
     }
 
     /// Adds the result to this host's facts.
-    pub fn add_to(&self, facts: &mut HostFacts) {
-        facts.metadata_facts.put(NUMBER, &[&[self.level as u8], self.reason.as_bytes()].concat());
+    pub fn add_to_facts(&self, facts: &mut HostFacts) {
+        facts.metadata_facts.put(FACT_NUMBER, &[&[self.level as u8], self.reason.as_bytes()].concat());
     }
 
     /// Adds `results`, worst first, to this host's facts. Returns how many did not fit. Messages are shortened first.
     pub fn add_all_to(results: &[Self], facts: &mut HostFacts) -> usize {
         let Some((worst, others)) = results.split_first() else { return 0 };
-        worst.add_to(facts);
+        worst.add_to_facts(facts);
         let reason_max = (OTHERS_BYTES_MAX / others.len().clamp(1, OTHERS_MAX)) - 2;
         let (mut bytes, mut omitted) = (Vec::new(), others.len());
         for result in others.iter().take(OTHERS_MAX) {
@@ -122,30 +126,30 @@ impl CheckResult {
     /// The worst result in this host's facts.
     #[must_use]
     pub fn from_facts(facts: &HostFacts) -> Option<Self> {
-        facts.metadata_facts.get(NUMBER).and_then(read)
+        facts.metadata_facts.get(FACT_NUMBER).and_then(read)
     }
 
     /// The worst result that `host` reports.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
-        host.further.get(NUMBER).and_then(read)
+        host.further.get(FACT_NUMBER).and_then(read)
     }
 }
 
-fn read(bytes: &[u8]) -> Option<CheckResult> {
+fn read(bytes: &[u8]) -> Option<HealthCheckResult> {
     let (level, reason) = bytes.split_first()?;
     let level = match level {
-        1 => CheckLevel::Warning,
-        2 => CheckLevel::Failing,
-        3 => CheckLevel::Drained,
+        1 => HealthCheckLevel::Warning,
+        2 => HealthCheckLevel::Failing,
+        3 => HealthCheckLevel::Drained,
         _ => return None,
     };
-    let reason = str::from_utf8(reason).ok().filter(|reason| reason.len() <= REASON_MAX)?;
+    let reason = str::from_utf8(reason).ok().filter(|reason| reason.len() <= REASON_LEN_MAX)?;
     let is_plain = reason.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
-    is_plain.then(|| CheckResult { level, reason: reason.to_owned() })
+    is_plain.then(|| HealthCheckResult { level, reason: reason.to_owned() })
 }
 
-fn read_others(mut bytes: &[u8]) -> Option<Vec<CheckResult>> {
+fn read_others(mut bytes: &[u8]) -> Option<Vec<HealthCheckResult>> {
     let mut results = Vec::new();
     while let Some((len, rest)) = bytes.split_first() {
         let (entry, rest) = rest.split_at_checked(usize::from(*len))?;
@@ -164,14 +168,14 @@ pub fn may_drain(local_id: NodeId, hosts: &[HostView]) -> bool {
     let (mut count, mut ahead) = (0, 0);
     for host in live_hosts {
         count += 1;
-        ahead += match CheckResult::from_host(host).map(|result| result.level) {
+        ahead += match HealthCheckResult::from_host(host).map(|result| result.level) {
             _ if host.id == local_id => 0,
-            Some(CheckLevel::Drained) => 1,
-            Some(CheckLevel::Failing) => usize::from(host.id < local_id),
-            Some(CheckLevel::Warning) | None => 0,
+            Some(HealthCheckLevel::Drained) => 1,
+            Some(HealthCheckLevel::Failing) => usize::from(host.id < local_id),
+            Some(HealthCheckLevel::Warning) | None => 0,
         };
     }
-    ahead < (count / HOSTS_PER_DRAIN).max(1)
+    ahead < (count / HOSTS_PER_ALLOWED_DRAIN).max(1)
 }
 
 #[cfg(test)]
@@ -181,25 +185,28 @@ mod tests {
     #[test]
     fn many_results_keep_their_names() {
         let names = ["sshd", "disk.scratch_1234", "c", "d", "e", "f", "g", "h", "i"];
-        let results = names.map(|name| CheckResult::new(CheckLevel::Warning, name, &"x".repeat(60)));
+        let results = names.map(|name| HealthCheckResult::new(HealthCheckLevel::Warning, name, &"x".repeat(60)));
         let mut facts = HostFacts::default();
-        assert_eq!(CheckResult::add_all_to(&results[..4], &mut facts), 0);
-        assert_eq!(CheckResult::from_facts(&facts).as_ref(), results.first());
+        assert_eq!(HealthCheckResult::add_all_to(&results[..4], &mut facts), 0);
+        assert_eq!(HealthCheckResult::from_facts(&facts).as_ref(), results.first());
         let others = read_others(facts.metadata_facts.get(OTHERS_NUMBER).unwrap()).unwrap();
         assert_eq!(others.iter().map(|result| result.name_and_message().0).collect::<Vec<_>>(), names[1..4]);
-        assert_eq!(CheckResult::add_all_to(&results, &mut facts), 2);
+        assert_eq!(HealthCheckResult::add_all_to(&results, &mut facts), 2);
         assert!(facts.metadata_facts.get(OTHERS_NUMBER).unwrap().len() <= OTHERS_BYTES_MAX);
         assert_eq!((read_others(b"\x05\x01a"), read_others(b"\x00")), (None, None));
     }
 
     #[test]
     fn check_result_round_trips_without_control_characters() {
-        let result = CheckResult::new(CheckLevel::Failing, "sshd", "refuses\u{1b}[31m port 22\u{202e}");
+        let result = HealthCheckResult::new(HealthCheckLevel::Failing, "sshd", "refuses\u{1b}[31m port 22\u{202e}");
         assert_eq!(result.reason, "sshd: refuses[31m port 22");
         let mut facts = HostFacts::default();
-        result.add_to(&mut facts);
-        assert_eq!(CheckResult::from_facts(&facts), Some(result));
+        result.add_to_facts(&mut facts);
+        assert_eq!(HealthCheckResult::from_facts(&facts), Some(result));
         assert_eq!((read(&[]), read(b"\x04a"), read(b"\x01a\x1b")), (None, None, None));
-        assert_eq!(CheckResult::new(CheckLevel::Warning, "x", &"y".repeat(99)).reason.len(), REASON_MAX);
+        assert_eq!(
+            HealthCheckResult::new(HealthCheckLevel::Warning, "x", &"y".repeat(99)).reason.len(),
+            REASON_LEN_MAX
+        );
     }
 }

@@ -12,9 +12,9 @@ const FIELDS: &[Field] = &[
     Field::new("addresses", "ADDRESSES", "all IP addresses, the advertised one first", Unit::TextList, |host| {
         Value::TextList(host.addresses.iter().map(ToString::to_string).collect())
     })
-    .shown_in(Section::System, "Addresses"),
+    .with_detail_row(Section::System, "Addresses"),
     Field::new("port", "PORT", "UDP port for gossip", Unit::Count, |host| Value::Number(host.port.into()))
-        .shown_in(Section::System, "Gossip port"),
+        .with_detail_row(Section::System, "Gossip port"),
     Field::new("state", "STATE", "fresh (up in tables), late, suspect, left or dead", Unit::State, |host| {
         text(host.state.as_str())
     })
@@ -24,7 +24,7 @@ const FIELDS: &[Field] = &[
 ];
 
 /// The fields between the metrics and the labels.
-pub(super) const COLLECTOR: Fact = Fact::header(COLLECTOR_FIELD);
+pub(super) const COLLECTOR_FACT: Fact = Fact::header(COLLECTOR_FIELD);
 
 const COLLECTOR_FIELD: &[Field] = &[Field::new(
     "collector",

@@ -1,18 +1,18 @@
 //! The number of usable logical CPUs.
 
-use super::fact::{Encoding, Fact, Kind};
+use super::fact::{Encoding, Fact, FactKind};
 use super::fields::{Field, Section, Unit, number};
 
 pub(super) const FACT: Fact = Fact {
     number: 0,
-    kind: Kind::Metadata,
+    kind: FactKind::Metadata,
     fields: &[
         Field::new("cores", "CORES", "usable CPUs, counting hardware threads", Unit::Count, |host| number(host.cores))
-            .shown_in(Section::Cpu, "Logical CPUs")
+            .with_detail_row(Section::Cpu, "Logical CPUs")
             .may_be_unknown()
             .default_column(),
         Field::new("load_per_core", "LOAD/CORE", "load1 / cores", Unit::JobsPerCore, |host| {
-            number(host.load1_hundredths.zip(host.cores).and_then(|(load, cores)| per_core(load, cores)))
+            number(host.load1_hundredths.zip(host.cores).and_then(|(load, cores)| load_divided_by_cores(load, cores)))
         })
         .may_be_unknown(),
     ],
@@ -24,7 +24,7 @@ pub(super) const FACT: Fact = Fact {
 };
 
 /// In ten-thousandths: the load has two decimal places, and dividing by 64 cores needs nearly two more.
-fn per_core(load_hundredths: u32, cores: u32) -> Option<u64> {
+fn load_divided_by_cores(load_hundredths: u32, cores: u32) -> Option<u64> {
     let (load, cores) = (u64::from(load_hundredths) * 100, u64::from(cores));
     (load + cores / 2).checked_div(cores)
 }

@@ -6,24 +6,24 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value};
 use crate::model::HostView;
 
-const NUMBER: u32 = 20;
-const KEYS_NUMBER: u32 = 25;
-const PRINTED_NUMBER: u32 = 42;
-const ERROR_NUMBER: u32 = 43;
+const VALUES_FACT_NUMBER: u32 = 20;
+const KEYS_FACT_NUMBER: u32 = 25;
+const ORIGINAL_TEXT_FACT_NUMBER: u32 = 42;
+const ERROR_FACT_NUMBER: u32 = 43;
 
 /// Maximum length of a published error. The log has the full text.
-const ERROR_MAX: usize = 80;
+const ERROR_LEN_MAX: usize = 80;
 
 /// Maximum number of custom facts per host.
 pub const CUSTOM_FACTS_MAX: usize = 8;
 
 /// Maximum lengths of a key and of a text value.
-const KEY_MAX: usize = 16;
-const TEXT_MAX: usize = 24;
+const KEY_LEN_MAX: usize = 16;
+const TEXT_LEN_MAX: usize = 24;
 
 /// Byte limits in the host metadata and in a report. Facts that do not fit are dropped, last first.
 const METADATA_BYTES_MAX: usize = 128;
@@ -35,41 +35,41 @@ const NUMBER_BYTES_MAX: usize = 5;
 const NUMBER_MARKER: u8 = 0xff;
 
 /// In place of a number's length, marks an unknown value.
-const UNKNOWN: u8 = 0xff;
+const UNKNOWN_VALUE_MARKER: u8 = 0xff;
 
 pub(super) const FACT: Fact = Fact::optional(
-    NUMBER,
-    Kind::Report,
+    VALUES_FACT_NUMBER,
+    FactKind::Report,
     &[Field::new("facts", "FACTS", "custom values from the programs in facts.d", Unit::Facts, |host| {
         Value::Facts(from_host(host))
     })
-    .shown_in(Section::CustomFacts, "Values")],
+    .with_detail_row(Section::CustomFacts, "Values")],
     |bytes| read_numbers(bytes).is_some(),
     |_, _| false,
 );
 
-pub(super) const KEYS: Fact = Fact::optional(
-    KEYS_NUMBER,
-    Kind::Metadata,
+pub(super) const KEYS_FACT: Fact = Fact::optional(
+    KEYS_FACT_NUMBER,
+    FactKind::Metadata,
     &[],
     |bytes| read_names(bytes).is_some(),
-    |published, current| published.metadata_facts.get(KEYS_NUMBER) != current.metadata_facts.get(KEYS_NUMBER),
+    |published, current| published.metadata_facts.get(KEYS_FACT_NUMBER) != current.metadata_facts.get(KEYS_FACT_NUMBER),
 );
 
 /// The original spelling of each number (`12.10`, `20G`), one per line. A line is empty if the number prints the same.
-pub(super) const PRINTED: Fact = Fact::optional(
-    PRINTED_NUMBER,
-    Kind::Report,
+pub(super) const ORIGINAL_TEXT_FACT: Fact = Fact::optional(
+    ORIGINAL_TEXT_FACT_NUMBER,
+    FactKind::Report,
     &[Field::new("facts_text", "FACTS TEXT", "the values of facts as text, exactly as printed", Unit::Facts, |host| {
         Value::Facts(text_from_host(host))
     })],
-    |bytes| read_printed(bytes).is_some(),
+    |bytes| read_original_text(bytes).is_some(),
     |_, _| false,
 );
 
-pub(super) const ERROR: Fact = Fact::optional(
-    ERROR_NUMBER,
-    Kind::Metadata,
+pub(super) const ERROR_FACT: Fact = Fact::optional(
+    ERROR_FACT_NUMBER,
+    FactKind::Metadata,
     &[Field::new(
         "facts_error",
         "FACTS-ERROR",
@@ -77,9 +77,11 @@ pub(super) const ERROR: Fact = Fact::optional(
         Unit::Text,
         |host| Value::Text(error_from_host(host).unwrap_or_default()),
     )
-    .shown_in(Section::CustomFacts, "Error")],
+    .with_detail_row(Section::CustomFacts, "Error")],
     |bytes| read_error(bytes).is_some(),
-    |published, current| published.metadata_facts.get(ERROR_NUMBER) != current.metadata_facts.get(ERROR_NUMBER),
+    |published, current| {
+        published.metadata_facts.get(ERROR_FACT_NUMBER) != current.metadata_facts.get(ERROR_FACT_NUMBER)
+    },
 );
 
 /// The value of a custom fact.
@@ -100,17 +102,17 @@ pub struct CustomFact {
     /// `None` if the value is no longer known.
     pub value: Option<CustomValue>,
     /// The value as the program printed it.
-    pub printed: String,
+    pub original_text: String,
 }
 
 /// Why a line is not a valid fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CustomFactError {
     /// The `=` is missing or the key is invalid.
-    #[error("expected KEY=VALUE with a key of 1-{KEY_MAX} characters [a-z0-9_]")]
+    #[error("expected KEY=VALUE with a key of 1-{KEY_LEN_MAX} characters [a-z0-9_]")]
     Key,
     /// The value is too long or is not printable ASCII.
-    #[error("the value must be at most {TEXT_MAX} printable ASCII characters")]
+    #[error("the value must be at most {TEXT_LEN_MAX} printable ASCII characters")]
     Value,
 }
 
@@ -120,27 +122,27 @@ impl FromStr for CustomFact {
     fn from_str(line: &str) -> Result<Self, CustomFactError> {
         let (key, value) = line.split_once('=').ok_or(CustomFactError::Key)?;
         let (key, value) = (key.trim(), value.trim());
-        if !is_key(key) {
+        if !is_valid_key(key) {
             return Err(CustomFactError::Key);
         }
         // Quotes mark a value as text even if it looks like a number.
         let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-        let printed = unquoted.unwrap_or(value).to_owned();
-        if !is_text(&printed) {
+        let original_text = unquoted.unwrap_or(value).to_owned();
+        if !is_valid_text(&original_text) {
             return Err(CustomFactError::Value);
         }
-        let value = parse_quantity(value).map_or_else(|| CustomValue::Text(printed.clone()), CustomValue::Number);
-        Ok(Self { key: key.to_owned(), value: Some(value), printed })
+        let value = parse_quantity(value).map_or_else(|| CustomValue::Text(original_text.clone()), CustomValue::Number);
+        Ok(Self { key: key.to_owned(), value: Some(value), original_text })
     }
 }
 
-fn is_key(key: &str) -> bool {
+fn is_valid_key(key: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    (1..=KEY_MAX).contains(&key.len()) && key.bytes().all(is_allowed)
+    (1..=KEY_LEN_MAX).contains(&key.len()) && key.bytes().all(is_allowed)
 }
 
-fn is_text(text: &str) -> bool {
-    text.len() <= TEXT_MAX && text.bytes().all(is_printable)
+fn is_valid_text(text: &str) -> bool {
+    text.len() <= TEXT_LEN_MAX && text.bytes().all(is_printable)
 }
 
 fn is_printable(byte: u8) -> bool {
@@ -168,12 +170,12 @@ pub fn parse_quantity(text: &str) -> Option<f64> {
 
 /// Adds as many of `custom` as fit to this host's facts, in order, and returns how many that is.
 pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
-    let (mut names, mut numbers, mut spellings, mut count) = (Vec::new(), Vec::new(), Vec::new(), 0);
-    for CustomFact { key, value, printed } in custom.iter().take(CUSTOM_FACTS_MAX) {
+    let (mut names, mut numbers, mut original_texts, mut count) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    for CustomFact { key, value, original_text } in custom.iter().take(CUSTOM_FACTS_MAX) {
         let (len, text, number) = match value {
             Some(CustomValue::Text(text)) => (text.len() as u8, text.as_str(), None),
             Some(CustomValue::Number(number)) => (NUMBER_MARKER, "", Some(encode_number(*number))),
-            None => (NUMBER_MARKER, "", Some(vec![UNKNOWN])),
+            None => (NUMBER_MARKER, "", Some(vec![UNKNOWN_VALUE_MARKER])),
         };
         if names.len() + 2 + key.len() + text.len() > METADATA_BYTES_MAX {
             break;
@@ -184,42 +186,42 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
         names.extend(text.bytes());
         if let Some(bytes) = number {
             let received = read_numbers(&bytes).and_then(|mut numbers| numbers.pop()?);
-            let differs = received.is_some_and(|number| number.to_string() != *printed);
-            spellings.push(if differs { printed.as_str() } else { "" });
+            let differs = received.is_some_and(|number| number.to_string() != *original_text);
+            original_texts.push(if differs { original_text.as_str() } else { "" });
             numbers.extend(bytes);
         }
         count += 1;
     }
     if !names.is_empty() {
-        facts.metadata_facts.put(KEYS_NUMBER, &names);
+        facts.metadata_facts.put(KEYS_FACT_NUMBER, &names);
     }
     if !numbers.is_empty() {
-        facts.report_facts.put(NUMBER, &numbers);
+        facts.report_facts.put(VALUES_FACT_NUMBER, &numbers);
     }
-    if spellings.iter().any(|spelling| !spelling.is_empty()) {
-        facts.report_facts.put(PRINTED_NUMBER, spellings.join("\n").trim_end().as_bytes());
+    if original_texts.iter().any(|spelling| !spelling.is_empty()) {
+        facts.report_facts.put(ORIGINAL_TEXT_FACT_NUMBER, original_texts.join("\n").trim_end().as_bytes());
     }
     count
 }
 
 /// Publishes a problem with `facts.d`. An empty text means that there is none.
 pub fn add_custom_error(error: &str, facts: &mut HostFacts) {
-    let bytes: Vec<u8> = error.bytes().filter(|byte| is_printable(*byte)).take(ERROR_MAX).collect();
-    facts.metadata_facts.put(ERROR_NUMBER, &bytes);
+    let bytes: Vec<u8> = error.bytes().filter(|byte| is_printable(*byte)).take(ERROR_LEN_MAX).collect();
+    facts.metadata_facts.put(ERROR_FACT_NUMBER, &bytes);
 }
 
 /// The first problem with the programs in `facts.d` on `host`.
 #[must_use]
 pub fn error_from_host(host: &HostView) -> Option<String> {
-    host.further.get(ERROR_NUMBER).and_then(read_error).filter(|error| !error.is_empty()).map(str::to_owned)
+    host.further.get(ERROR_FACT_NUMBER).and_then(read_error).filter(|error| !error.is_empty()).map(str::to_owned)
 }
 
 fn read_error(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|error| error.len() <= ERROR_MAX && error.bytes().all(is_printable))
+    str::from_utf8(bytes).ok().filter(|error| error.len() <= ERROR_LEN_MAX && error.bytes().all(is_printable))
 }
 
-fn read_printed(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|text| text.split('\n').all(is_text))
+fn read_original_text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|text| text.split('\n').all(is_valid_text))
 }
 
 /// The shortest decimal with the same encoding as `number`: 22.04 rather than 22.040000021457672.
@@ -245,24 +247,27 @@ fn encode_number(number: f64) -> Vec<u8> {
 /// The custom facts of `host`, with units converted to bytes or seconds.
 #[must_use]
 pub fn from_host(host: &HostView) -> Vec<(String, Option<CustomValue>)> {
-    values(host, |number, printed| CustomValue::Number(printed.and_then(parse_quantity).unwrap_or(number)))
+    values(host, |number, original_text| CustomValue::Number(original_text.and_then(parse_quantity).unwrap_or(number)))
 }
 
 /// The custom facts of `host`, each as the text that its program printed.
 #[must_use]
 pub fn text_from_host(host: &HostView) -> Vec<(String, Option<CustomValue>)> {
-    values(host, |number, printed| CustomValue::Text(printed.map_or_else(|| number.to_string(), str::to_owned)))
+    values(host, |number, original_text| {
+        CustomValue::Text(original_text.map_or_else(|| number.to_string(), str::to_owned))
+    })
 }
 
 fn values(host: &HostView, convert: fn(f64, Option<&str>) -> CustomValue) -> Vec<(String, Option<CustomValue>)> {
-    let names = host.further.get(KEYS_NUMBER).and_then(read_names).unwrap_or_default();
-    let mut numbers = host.further.get(NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
-    let mut spellings = host.further.get(PRINTED_NUMBER).and_then(read_printed).unwrap_or_default().split('\n');
+    let names = host.further.get(KEYS_FACT_NUMBER).and_then(read_names).unwrap_or_default();
+    let mut numbers = host.further.get(VALUES_FACT_NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
+    let mut original_texts =
+        host.further.get(ORIGINAL_TEXT_FACT_NUMBER).and_then(read_original_text).unwrap_or_default().split('\n');
     let mut value = |text: Option<&str>| match text {
         Some(text) => Some(CustomValue::Text(text.to_owned())),
         None => {
-            let printed = spellings.next().filter(|printed| !printed.is_empty());
-            numbers.next().flatten().map(|number| convert(number, printed))
+            let original_text = original_texts.next().filter(|original_text| !original_text.is_empty());
+            numbers.next().flatten().map(|number| convert(number, original_text))
         }
     };
     names.into_iter().map(|(key, text)| (key.to_owned(), value(text))).collect()
@@ -273,13 +278,13 @@ fn read_names(mut rest: &[u8]) -> Option<Vec<(&str, Option<&str>)>> {
     let mut names = Vec::new();
     while let Some((len, remainder)) = rest.split_first() {
         let (key, remainder) = remainder.split_at_checked(usize::from(*len))?;
-        let key = str::from_utf8(key).ok().filter(|key| is_key(key))?;
+        let key = str::from_utf8(key).ok().filter(|key| is_valid_key(key))?;
         let (len, remainder) = remainder.split_first()?;
         let (text, next) = if *len == NUMBER_MARKER {
             (None, remainder)
         } else {
             let (text, next) = remainder.split_at_checked(usize::from(*len))?;
-            (Some(str::from_utf8(text).ok().filter(|text| is_text(text))?), next)
+            (Some(str::from_utf8(text).ok().filter(|text| is_valid_text(text))?), next)
         };
         names.push((key, text));
         rest = next;
@@ -290,7 +295,7 @@ fn read_names(mut rest: &[u8]) -> Option<Vec<(&str, Option<&str>)>> {
 fn read_numbers(mut rest: &[u8]) -> Option<Vec<Option<f64>>> {
     let mut numbers = Vec::new();
     while let Some((len, remainder)) = rest.split_first() {
-        if *len == UNKNOWN {
+        if *len == UNKNOWN_VALUE_MARKER {
             numbers.push(None);
             rest = remainder;
             continue;
@@ -313,12 +318,12 @@ mod tests {
     }
 
     #[test]
-    fn long_spellings_never_overflow_a_report() {
+    fn long_decimal_values_never_exceed_the_report_size_limit() {
         let custom: Vec<CustomFact> = (0..8).map(|key| fact(&format!("a{key}=0.1234567890123456789012"))).collect();
         let mut facts = HostFacts::default();
         assert_eq!(add_custom_facts(&custom, &mut facts), 8);
         let (received, _) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
-        assert_eq!(received.report_facts.iter().map(|(number, _)| number).collect::<Vec<_>>(), [NUMBER]);
+        assert_eq!(received.report_facts.iter().map(|(number, _)| number).collect::<Vec<_>>(), [VALUES_FACT_NUMBER]);
     }
 
     #[test]
@@ -350,11 +355,11 @@ mod tests {
         let mut facts = HostFacts::default();
         add_custom_facts(&custom, &mut facts);
         assert_eq!(
-            read_names(facts.metadata_facts.get(KEYS_NUMBER).unwrap()).unwrap(),
+            read_names(facts.metadata_facts.get(KEYS_FACT_NUMBER).unwrap()).unwrap(),
             [("licenses", None), ("where", Some("B12")), ("exact", None), ("gone", None)]
         );
         assert_eq!(
-            read_numbers(facts.report_facts.get(NUMBER).unwrap()).unwrap(),
+            read_numbers(facts.report_facts.get(VALUES_FACT_NUMBER).unwrap()).unwrap(),
             [Some(12.0), Some(1_234_567.0), None]
         );
         let many: Vec<CustomFact> =
@@ -362,7 +367,7 @@ mod tests {
         let mut facts = HostFacts::default();
         add_custom_facts(&many, &mut facts);
         let (numbers, names) =
-            (facts.report_facts.get(NUMBER).unwrap(), facts.metadata_facts.get(KEYS_NUMBER).unwrap());
+            (facts.report_facts.get(VALUES_FACT_NUMBER).unwrap(), facts.metadata_facts.get(KEYS_FACT_NUMBER).unwrap());
         assert!(numbers.len() + 2 <= 64 && names.len() <= METADATA_BYTES_MAX, "{} {}", numbers.len(), names.len());
         let third = read_numbers(numbers).unwrap()[0].unwrap();
         assert!((third * 3.0 - 1.0).abs() < 1e-7, "{third}");

@@ -4,70 +4,75 @@
 //! not ASCII, so the original text travels in a second fact, which they relay without reading.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value, number, text};
 use crate::model::{HostView, OptionalFacts, is_unprintable};
 
 /// The name of the only text field that may be non-ASCII.
-pub const DRAIN_REASON: &str = "drain_reason";
+pub const DRAIN_REASON_FIELD: &str = "drain_reason";
 
 /// The name of the field that holds the expiry as a Unix time.
-pub const DRAINED_UNTIL: &str = "drained_until";
+pub const DRAINED_UNTIL_FIELD: &str = "drained_until";
 
 /// Layout: uptime at the start (4 bytes), length of the author (1), author, reason in ASCII.
-const NUMBER: u32 = 26;
+const FACT_NUMBER: u32 = 26;
 
 /// Layout: seconds drained before the boot (4 bytes), expiry or zero (4), reason in UTF-8 unless it is ASCII.
-const DETAILS_NUMBER: u32 = 41;
+const DETAILS_FACT_NUMBER: u32 = 41;
 
 /// Maximum length of a reason in characters.
-pub const REASON_MAX: usize = 64;
+pub const REASON_CHARS_MAX: usize = 64;
 
 /// Maximum length of a reason in bytes: all host metadata must fit in one record.
 const REASON_BYTES_MAX: usize = 128;
 
 /// Longer user names are truncated.
-pub const AUTHOR_MAX: usize = 16;
+pub const AUTHOR_LEN_MAX: usize = 16;
 
 pub(super) const FACT: Fact = Fact::optional(
-    NUMBER,
-    Kind::Metadata,
+    FACT_NUMBER,
+    FactKind::Metadata,
     &[
         Field::new("drained", "DRAINED", "whether the host is drained and gets no new work", Unit::Flag, |host| {
             Value::Flag(from_host(host).is_some())
         }),
-        Field::new(DRAIN_REASON, "REASON", "why the host was drained", Unit::Text, |host| {
+        Field::new(DRAIN_REASON_FIELD, "REASON", "why the host was drained", Unit::Text, |host| {
             text(from_host(host).map(|drain| drain.reason).unwrap_or_default())
         })
-        .shown_in(Section::Drain, "Reason"),
+        .with_detail_row(Section::Drain, "Reason"),
         Field::new("drained_by", "USER", "user, file or check that drained the host", Unit::Text, |host| {
             text(from_host(host).map(|drain| drain.author).unwrap_or_default())
         })
-        .shown_in(Section::Drain, "Drained by"),
+        .with_detail_row(Section::Drain, "Drained by"),
         Field::new("drained_seconds", "SINCE", "time since the host was drained", Unit::Seconds, |host| {
             number(from_host(host).and_then(|drain| drain.elapsed_seconds(host)))
         })
-        .shown_in(Section::Drain, "Drained for")
+        .with_detail_row(Section::Drain, "Drained for")
         .may_be_unknown(),
     ],
     |bytes| read(bytes).is_some(),
-    |published, current| without_start(published, NUMBER) != without_start(current, NUMBER),
+    |published, current| {
+        bytes_without_start_time(published, FACT_NUMBER) != bytes_without_start_time(current, FACT_NUMBER)
+    },
 );
 
-pub(super) const DETAILS: Fact = Fact::optional(
-    DETAILS_NUMBER,
-    Kind::Metadata,
-    &[Field::new(DRAINED_UNTIL, "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
+pub(super) const DETAILS_FACT: Fact = Fact::optional(
+    DETAILS_FACT_NUMBER,
+    FactKind::Metadata,
+    &[Field::new(DRAINED_UNTIL_FIELD, "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
         number(from_host(host).and_then(|drain| drain.until))
     })
-    .shown_in(Section::Drain, "Until")
+    .with_detail_row(Section::Drain, "Until")
     .may_be_unknown()],
     |bytes| read_details(bytes).is_some(),
-    |published, current| without_start(published, DETAILS_NUMBER) != without_start(current, DETAILS_NUMBER),
+    |published, current| {
+        bytes_without_start_time(published, DETAILS_FACT_NUMBER)
+            != bytes_without_start_time(current, DETAILS_FACT_NUMBER)
+    },
 );
 
 /// The start is derived from two clocks and can jitter by a second, which must not trigger a broadcast.
-fn without_start(facts: &HostFacts, number: u32) -> Option<&[u8]> {
+fn bytes_without_start_time(facts: &HostFacts, number: u32) -> Option<&[u8]> {
     facts.metadata_facts.get(number)?.get(4..)
 }
 
@@ -79,7 +84,7 @@ pub struct Drain {
     /// Why the host is drained.
     pub reason: String,
     /// Start in seconds after the host's boot; negative if the host has rebooted since.
-    pub started_after_boot: i64,
+    pub start_seconds_after_boot: i64,
     /// Expiry in Unix seconds.
     pub until: Option<u64>,
 }
@@ -88,7 +93,7 @@ pub struct Drain {
 #[must_use]
 pub fn clean_reason(reason: &str) -> String {
     let printable = reason.trim().chars().filter(|char| !is_unprintable(*char));
-    let mut clean: String = printable.take(REASON_MAX).collect();
+    let mut clean: String = printable.take(REASON_CHARS_MAX).collect();
     while clean.len() > REASON_BYTES_MAX {
         clean.pop();
     }
@@ -108,40 +113,45 @@ impl Drain {
     /// A drain without expiry that began `seconds` ago on a host that has been up for `uptime`.
     #[must_use]
     pub fn new(author: &str, reason: &str, seconds: u64, uptime: Option<u64>) -> Self {
-        let started_after_boot =
+        let start_seconds_after_boot =
             uptime.map_or(0, |uptime| i64::from(clamp_to_u32(uptime)) - i64::from(clamp_to_u32(seconds)));
         Self {
-            author: printable_ascii(author, AUTHOR_MAX),
+            author: printable_ascii(author, AUTHOR_LEN_MAX),
             reason: clean_reason(reason),
-            started_after_boot,
+            start_seconds_after_boot,
             until: None,
         }
     }
 
     /// Adds the drain to this host's facts, replacing any other, and marks the host unavailable.
-    pub fn add_to(&self, facts: &mut HostFacts) {
+    pub fn add_to_facts(&self, facts: &mut HostFacts) {
         let ascii = self.reason.replace(|char: char| !char.is_ascii(), "?");
         let len = [self.author.len() as u8];
-        let bytes =
-            [&clamp_to_u32(self.started_after_boot).to_be_bytes()[..], &len, self.author.as_bytes(), ascii.as_bytes()]
-                .concat();
-        facts.metadata_facts.put(NUMBER, &bytes);
+        let bytes = [
+            &clamp_to_u32(self.start_seconds_after_boot).to_be_bytes()[..],
+            &len,
+            self.author.as_bytes(),
+            ascii.as_bytes(),
+        ]
+        .concat();
+        facts.metadata_facts.put(FACT_NUMBER, &bytes);
         facts.refuses_work = true;
 
         let original = if self.reason.is_ascii() { "" } else { &self.reason };
-        let (before_boot, until) = (clamp_to_u32(-self.started_after_boot), clamp_to_u32(self.until.unwrap_or(0)));
+        let (before_boot, until) =
+            (clamp_to_u32(-self.start_seconds_after_boot), clamp_to_u32(self.until.unwrap_or(0)));
         let details = [&before_boot.to_be_bytes()[..], &until.to_be_bytes(), original.as_bytes()].concat();
         if details.iter().all(|byte| *byte == 0) {
-            facts.metadata_facts.remove(DETAILS_NUMBER);
+            facts.metadata_facts.remove(DETAILS_FACT_NUMBER);
         } else {
-            facts.metadata_facts.put(DETAILS_NUMBER, &details);
+            facts.metadata_facts.put(DETAILS_FACT_NUMBER, &details);
         }
     }
 
     /// Seconds since `host` was drained.
     #[must_use]
     pub fn elapsed_seconds(&self, host: &HostView) -> Option<u64> {
-        host.uptime_seconds?.checked_add_signed(-self.started_after_boot)
+        host.uptime_seconds?.checked_add_signed(-self.start_seconds_after_boot)
     }
 }
 
@@ -152,9 +162,9 @@ pub fn from_host(host: &HostView) -> Option<Drain> {
 }
 
 fn read_with_details(facts: &OptionalFacts) -> Option<Drain> {
-    let mut drain = read(facts.get(NUMBER)?)?;
-    if let Some((before_boot, until, reason)) = facts.get(DETAILS_NUMBER).and_then(read_details) {
-        drain.started_after_boot -= i64::from(before_boot);
+    let mut drain = read(facts.get(FACT_NUMBER)?)?;
+    if let Some((before_boot, until, reason)) = facts.get(DETAILS_FACT_NUMBER).and_then(read_details) {
+        drain.start_seconds_after_boot -= i64::from(before_boot);
         drain.until = (until > 0).then_some(until.into());
         if !reason.is_empty() {
             reason.clone_into(&mut drain.reason);
@@ -177,11 +187,11 @@ fn read(bytes: &[u8]) -> Option<Drain> {
         let text = str::from_utf8(bytes).ok()?;
         (printable_ascii(text, max) == text).then(|| text.to_owned())
     };
-    let started_after_boot = u32::from_be_bytes([*a, *b, *c, *d]).into();
+    let start_seconds_after_boot = u32::from_be_bytes([*a, *b, *c, *d]).into();
     Some(Drain {
-        author: text(author, AUTHOR_MAX)?,
-        reason: text(reason, REASON_MAX)?,
-        started_after_boot,
+        author: text(author, AUTHOR_LEN_MAX)?,
+        reason: text(reason, REASON_CHARS_MAX)?,
+        start_seconds_after_boot,
         until: None,
     })
 }
@@ -191,15 +201,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn details_round_trip_and_old_peers_read_ascii() {
+    fn drain_details_round_trip_and_old_peers_get_ascii_reason() {
         let drain = Drain { until: Some(1_800_000_000), ..Drain::new("ada", "Lüfter 故障", 500, Some(20)) };
-        assert_eq!((drain.reason.as_str(), drain.started_after_boot), ("Lüfter 故障", -480));
+        assert_eq!((drain.reason.as_str(), drain.start_seconds_after_boot), ("Lüfter 故障", -480));
         let mut facts = HostFacts::default();
-        drain.add_to(&mut facts);
+        drain.add_to_facts(&mut facts);
         assert_eq!(read_with_details(&facts.metadata_facts), Some(drain));
-        assert_eq!(facts.metadata_facts.get(NUMBER).unwrap(), b"\0\0\0\0\x03adaL?fter ??");
+        assert_eq!(facts.metadata_facts.get(FACT_NUMBER).unwrap(), b"\0\0\0\0\x03adaL?fter ??");
         let next = Drain::new("bob", "disk", 0, Some(20));
-        next.add_to(&mut facts);
+        next.add_to_facts(&mut facts);
         assert_eq!(read_with_details(&facts.metadata_facts), Some(next));
         assert_eq!(clean_reason(&"故".repeat(99)), "故".repeat(42));
         assert_eq!(read_details(b"\0\0\0\0\0\0\0\0a\x1b"), None);
@@ -208,13 +218,13 @@ mod tests {
     #[test]
     fn drain_round_trips_without_control_characters() {
         let drain = Drain::new("ada", "new \u{1b}[31mdisk\u{202e}\n on Monday", 60, Some(3_660));
-        assert_eq!((drain.reason.as_str(), drain.started_after_boot), ("new [31mdisk on Monday", 3_600));
+        assert_eq!((drain.reason.as_str(), drain.start_seconds_after_boot), ("new [31mdisk on Monday", 3_600));
         let mut facts = HostFacts::default();
-        drain.add_to(&mut facts);
+        drain.add_to_facts(&mut facts);
         assert!(facts.refuses_work);
-        assert_eq!(read(facts.metadata_facts.get(NUMBER).unwrap()), Some(drain));
+        assert_eq!(read(facts.metadata_facts.get(FACT_NUMBER).unwrap()), Some(drain));
         let long = Drain::new(&"a".repeat(99), &"b".repeat(99), 0, None);
-        assert_eq!((long.author.len(), long.reason.len()), (AUTHOR_MAX, REASON_MAX));
+        assert_eq!((long.author.len(), long.reason.len()), (AUTHOR_LEN_MAX, REASON_CHARS_MAX));
         assert_eq!(read(b"\0\0\0\0\x01a\x1b"), None);
     }
 }

@@ -5,11 +5,11 @@ use super::fields::Field;
 use crate::model::cbor::{CborError, Reader, Writer};
 
 /// The first number of an optional fact. Optional facts follow the mandatory ones, each prefixed by its number.
-pub const FIRST_OPTIONAL_NUMBER: u32 = 16;
+pub const FIRST_OPTIONAL_FACT_NUMBER: u32 = 16;
 
 /// How a fact is transmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FactKind {
     /// By the protocol itself: the host's identity, address and report age.
     Header,
     /// In every report.
@@ -21,10 +21,10 @@ pub enum Kind {
 /// One fact about hosts.
 #[derive(Clone, Copy, Debug)]
 pub struct Fact {
-    /// A number that is never reused. Below [`FIRST_OPTIONAL_NUMBER`], it is the fact's position in the body.
+    /// A number that is never reused. Below [`FIRST_OPTIONAL_FACT_NUMBER`], it is the fact's position in the body.
     pub number: u32,
     /// How it is transmitted.
-    pub kind: Kind,
+    pub kind: FactKind,
     /// The fields that it exposes to users and programs.
     pub fields: &'static [Field],
     pub(super) encoding: Encoding,
@@ -45,12 +45,12 @@ pub(super) enum Encoding {
 }
 
 impl Fact {
-    /// Defines an optional fact; `number` must be at least [`FIRST_OPTIONAL_NUMBER`]. Its bytes are stored under that number in
+    /// Defines an optional fact; `number` must be at least [`FIRST_OPTIONAL_FACT_NUMBER`]. Its bytes are stored under that number in
     /// [`HostFacts::report_facts`] or [`HostFacts::metadata_facts`].
     #[must_use]
     pub const fn optional(
         number: u32,
-        kind: Kind,
+        kind: FactKind,
         fields: &'static [Field],
         is_valid: fn(&[u8]) -> bool,
         is_urgent_change: fn(published: &HostFacts, current: &HostFacts) -> bool,
@@ -60,6 +60,6 @@ impl Fact {
 
     /// Defines a fact that the protocol itself carries.
     pub(super) const fn header(fields: &'static [Field]) -> Self {
-        Self { number: 0, kind: Kind::Header, fields, encoding: Encoding::None, is_urgent_change: |_, _| false }
+        Self { number: 0, kind: FactKind::Header, fields, encoding: Encoding::None, is_urgent_change: |_, _| false }
     }
 }

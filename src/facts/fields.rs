@@ -194,7 +194,7 @@ impl Field {
         Self { alias: Some(name), ..self }
     }
 
-    pub(super) const fn shown_in(self, section: Section, label: &'static str) -> Self {
+    pub(super) const fn with_detail_row(self, section: Section, label: &'static str) -> Self {
         Self { detail_row: Some((section, label)), ..self }
     }
 

@@ -2,25 +2,25 @@
 //! confusing them with unknown ones.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value};
 use crate::model::HostView;
 
-const NUMBER: u32 = 21;
+const FACT_NUMBER: u32 = 21;
 
 pub(super) const FACT: Fact = Fact::optional(
-    NUMBER,
-    Kind::Metadata,
+    FACT_NUMBER,
+    FactKind::Metadata,
     FIELDS,
     |bytes| bytes.len() == 1,
-    |published, current| published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER),
+    |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),
 );
 
 const FIELDS: &[Field] = &[
     Field::new("reboot_required", "REBOOT", "whether the host needs a reboot", Unit::Flag, |host| {
         flag(HostFlags::from_host(host).needs_reboot)
     })
-    .shown_in(Section::Health, "Reboot required")
+    .with_detail_row(Section::Health, "Reboot required")
     .may_be_unknown(),
     Field::new(
         "throttled",
@@ -29,7 +29,7 @@ const FIELDS: &[Field] = &[
         Unit::Flag,
         |host| flag(HostFlags::from_host(host).is_throttled),
     )
-    .shown_in(Section::Health, "CPU throttled")
+    .with_detail_row(Section::Health, "CPU throttled")
     .may_be_unknown(),
 ];
 
@@ -56,13 +56,13 @@ impl HostFlags {
     /// Whether `host` reports these flags. Only older versions do not.
     #[must_use]
     pub fn are_reported_by(host: &HostView) -> bool {
-        host.further.get(NUMBER).is_some()
+        host.further.get(FACT_NUMBER).is_some()
     }
 
     /// The flags that `host` reports.
     #[must_use]
     pub fn from_host(host: &HostView) -> Self {
-        let Some([bits]) = host.further.get(NUMBER) else { return Self::default() };
+        let Some([bits]) = host.further.get(FACT_NUMBER) else { return Self::default() };
         let is_set = |bit: u8| bits & (1 << bit) != 0;
         let decode_optional = |bit: u8| is_set(bit).then(|| is_set(bit + 1));
         Self {
@@ -76,16 +76,16 @@ impl HostFlags {
 
     /// Removes the flag for user presence.
     pub(super) fn hide_users(facts: &mut HostFacts) {
-        if let Some([bits]) = facts.metadata_facts.get(NUMBER) {
+        if let Some([bits]) = facts.metadata_facts.get(FACT_NUMBER) {
             match bits & !2 {
-                0 => facts.metadata_facts.remove(NUMBER),
-                bits => facts.metadata_facts.put(NUMBER, &[bits]),
+                0 => facts.metadata_facts.remove(FACT_NUMBER),
+                bits => facts.metadata_facts.put(FACT_NUMBER, &[bits]),
             }
         }
     }
 
     /// Adds the flags to this host's facts if there are any to report.
-    pub fn add_to(self, facts: &mut HostFacts) {
+    pub fn add_to_facts(self, facts: &mut HostFacts) {
         let encode_optional = |flag: Option<bool>| flag.map_or(0, |flag| 1 | u8::from(flag) << 1);
         let bits = u8::from(self.reports_pressure)
             | u8::from(self.reports_users) << 1
@@ -93,7 +93,7 @@ impl HostFlags {
             | encode_optional(self.is_throttled) << 4
             | u8::from(self.has_no_gpus) << 6;
         if bits > 0 {
-            facts.metadata_facts.put(NUMBER, &[bits]);
+            facts.metadata_facts.put(FACT_NUMBER, &[bits]);
         }
     }
 }

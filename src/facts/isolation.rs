@@ -4,13 +4,13 @@
 //! The report's header makes the host unavailable, also to older versions. This fact, which is empty, gives the reason.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use crate::model::HostView;
 
 const NUMBER: u32 = 44;
 
 /// Gossip broadcasts a change itself, without the rate limit on urgent facts.
-pub(super) const FACT: Fact = Fact::optional(NUMBER, Kind::Report, &[], <[u8]>::is_empty, |_, _| false);
+pub(super) const FACT: Fact = Fact::optional(NUMBER, FactKind::Report, &[], <[u8]>::is_empty, |_, _| false);
 
 /// Adds the mark to this host's facts.
 pub fn mark_isolated(facts: &mut HostFacts) {

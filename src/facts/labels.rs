@@ -1,17 +1,17 @@
 //! The labels that a host's administrator sets: at most [`LABELS_MAX`], sorted and without duplicates.
 
-use super::fact::{Encoding, Fact, Kind};
+use super::fact::{Encoding, Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value};
 use crate::model::LABELS_MAX;
 use crate::model::cbor::Reader;
 
 pub(super) const FACT: Fact = Fact {
     number: 3,
-    kind: Kind::Metadata,
+    kind: FactKind::Metadata,
     fields: &[Field::new("labels", "LABELS", "KEY=VALUE labels from the host's settings", Unit::Labels, |host| {
         Value::Labels(&host.labels)
     })
-    .shown_in(Section::System, "Labels")],
+    .with_detail_row(Section::System, "Labels")],
     encoding: Encoding::Item {
         write: |out, facts| out.labels(&facts.labels),
         read: |body, facts| body.set(LABELS_MAX, Reader::label).map(|labels| facts.labels = labels),

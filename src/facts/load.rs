@@ -1,27 +1,27 @@
 //! The kernel's 1-minute load average, in hundredths.
 
 use super::body::HostFacts;
-use super::fact::{Encoding, Fact, Kind};
+use super::fact::{Encoding, Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value, number};
 use super::recent_load;
 
 /// A change is urgent if the load moved by at least 1.0 and by a quarter of the cores.
-const URGENT_HUNDREDTHS: u32 = 100;
-const URGENT_CORES_PERCENT: u32 = 25;
+const URGENT_LOAD_CHANGE_HUNDREDTHS: u32 = 100;
+const URGENT_CHANGE_PERCENT_OF_CORES: u32 = 25;
 
 pub(super) const FACT: Fact = Fact {
     number: 0,
-    kind: Kind::Report,
+    kind: FactKind::Report,
     fields: &[
         Field::new("load1", "LOAD", "1-minute load average", Unit::Jobs, |host| number(host.load1_hundredths))
-            .shown_in(Section::Cpu, "Load (1 min)")
+            .with_detail_row(Section::Cpu, "Load (1 min)")
             .may_be_unknown()
             .with_alias("load")
             .default_column(),
         Field::new("pending", "PENDING", "recently placed jobs that the load does not show yet", Unit::Jobs, |host| {
             Value::Number(host.pending_hundredths.into())
         })
-        .shown_in(Section::Cpu, "Pending jobs")
+        .with_detail_row(Section::Cpu, "Pending jobs")
         .default_column(),
     ],
     encoding: Encoding::Item {
@@ -44,5 +44,6 @@ fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
 
 /// Whether the change is significant for this number of cores.
 pub(super) fn is_significant_change(previous: u32, current: u32, cores: Option<u32>) -> bool {
-    previous.abs_diff(current) >= URGENT_HUNDREDTHS.max(cores.unwrap_or(1).saturating_mul(URGENT_CORES_PERCENT))
+    previous.abs_diff(current)
+        >= URGENT_LOAD_CHANGE_HUNDREDTHS.max(cores.unwrap_or(1).saturating_mul(URGENT_CHANGE_PERCENT_OF_CORES))
 }

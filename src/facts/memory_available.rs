@@ -1,22 +1,22 @@
 //! Available memory as the kernel reports it, in MiB.
 
-use super::fact::{Encoding, Fact, Kind};
+use super::fact::{Encoding, Fact, FactKind};
 use super::fields::{Field, Section, Unit, mib_to_bytes, number};
 
 /// The name of the field.
-pub const NAME: &str = "memory_available_bytes";
+pub const FIELD_NAME: &str = "memory_available_bytes";
 
 pub(super) const FACT: Fact = Fact {
     number: 1,
-    kind: Kind::Report,
+    kind: FactKind::Report,
     fields: &[Field::new(
-        NAME,
+        FIELD_NAME,
         "FREE",
         "memory available to new jobs, including reclaimable caches",
         Unit::Bytes,
         |host| number(host.memory_available_mib.map(mib_to_bytes)),
     )
-    .shown_in(Section::Memory, "Available")
+    .with_detail_row(Section::Memory, "Available")
     .may_be_unknown()
     .with_alias("mem")
     .default_column()],

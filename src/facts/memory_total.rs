@@ -1,18 +1,18 @@
 //! Total usable memory, in MiB.
 
-use super::fact::{Encoding, Fact, Kind};
+use super::fact::{Encoding, Fact, FactKind};
 use super::fields::{Field, Section, Unit, mib_to_bytes, number};
 
 /// The name of the field.
-pub const NAME: &str = "memory_total_bytes";
+pub const FIELD_NAME: &str = "memory_total_bytes";
 
 pub(super) const FACT: Fact = Fact {
     number: 1,
-    kind: Kind::Metadata,
-    fields: &[Field::new(NAME, "MEMORY", "total usable memory", Unit::Bytes, |host| {
+    kind: FactKind::Metadata,
+    fields: &[Field::new(FIELD_NAME, "MEMORY", "total usable memory", Unit::Bytes, |host| {
         number(host.memory_total_mib.map(mib_to_bytes))
     })
-    .shown_in(Section::Memory, "Total")
+    .with_detail_row(Section::Memory, "Total")
     .may_be_unknown()
     .default_column()],
     encoding: Encoding::Item {

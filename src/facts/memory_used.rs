@@ -1,13 +1,14 @@
 //! The percentage of memory in use. This test-only fact shows everything that a new fact needs.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Unit, number};
 
 /// Real facts are numbered from the other end of the range.
 const NUMBER: u32 = u32::MAX;
 
-pub(super) const FACT: Fact = Fact::optional(NUMBER, Kind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
+pub(super) const FACT: Fact =
+    Fact::optional(NUMBER, FactKind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
 
 const FIELDS: &[Field] = &[Field::new("memory_used_percent", "USED", "share of memory in use", Unit::Count, |host| {
     number(host.further.get(NUMBER).and_then(read))

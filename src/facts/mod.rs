@@ -37,26 +37,32 @@ mod varint;
 mod view;
 
 pub use body::{HostFacts, Load};
-pub use checks::{CheckLevel, CheckResult, may_drain};
+pub use checks::{HealthCheckLevel, HealthCheckResult, may_drain};
 pub use custom::{
     CustomFact, CustomFactError, CustomValue, add_custom_error, add_custom_facts, error_from_host as custom_error_of,
     from_host as custom_facts_of, parse_quantity, text_from_host as custom_text_of,
 };
-pub use drain::{AUTHOR_MAX, DRAIN_REASON, DRAINED_UNTIL, Drain, REASON_MAX, clean_reason, from_host as drain_of};
-pub use fact::{FIRST_OPTIONAL_NUMBER, Fact, Kind};
+pub use drain::{
+    AUTHOR_LEN_MAX, DRAIN_REASON_FIELD, DRAINED_UNTIL_FIELD, Drain, REASON_CHARS_MAX, clean_reason,
+    from_host as drain_of,
+};
+pub use fact::{FIRST_OPTIONAL_FACT_NUMBER, Fact, FactKind};
 pub use fields::{FIELDS, Field, Section, Unit, UnknownField, Value, help};
 pub use flags::HostFlags;
 pub use gpus::{
-    DriverFault, GPUS_MAX, Gpu, GpuPublisher, GpuRequest, GpuRequestError, GpuReservation, GpuState, GpuUnusable,
+    DriverFault, GPUS_MAX, Gpu, GpuPublisher, GpuRequest, GpuRequestError, GpuReservation, GpuState, GpuUnusableReason,
     GpuVendor, Gpus, gpu_inventory,
 };
 pub use isolation::{is_isolated, mark_isolated};
 pub use placements::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs};
 pub use pressure::Pressure;
 pub use problems::{Problem, Severity, disk_check_name};
-pub use space::{DIR_NAME_MAX, DIRS_MAX, DiskSpace, TMP, free_in, from_host as disk_space_of, is_valid_dir_name};
-pub use users::{ConsolePolicy, Presence};
-pub use view::{unreadable_fact_count, view};
+pub use space::{
+    DIR_NAME_LEN_MAX, DIRS_MAX, DiskSpace, TMP_DIR_NAME, free_bytes_in_dir, from_host as disk_space_of,
+    is_valid_dir_name,
+};
+pub use users::{ConsolePolicy, UserPresence};
+pub use view::{host_view_from_row, unreadable_fact_count};
 
 /// All facts, in the order of their fields in JSON and CSV. Facts of one kind are sorted by number.
 pub const FACTS: &[Fact] = &[
@@ -66,33 +72,33 @@ pub const FACTS: &[Fact] = &[
     memory_available::FACT,
     memory_total::FACT,
     uptime::FACT,
-    contact::COLLECTOR,
+    contact::COLLECTOR_FACT,
     labels::FACT,
     software::FACT,
     recent_load::FACT,
     pressure::FACT,
     users::FACT,
-    gpus::USAGE,
+    gpus::USAGE_FACT,
     custom::FACT,
     flags::FACT,
     space::FACT,
-    gpus::MODELS,
-    users::USER_NAMES,
-    custom::KEYS,
+    gpus::SHORT_MODELS_FACT,
+    users::USER_NAMES_FACT,
+    custom::KEYS_FACT,
     drain::FACT,
     placements::FACT,
     checks::FACT,
-    gpus::STATUS,
-    gpus::LAYOUT,
-    gpus::EXACT_MODELS,
-    gpus::TEMPERATURES,
-    gpus::DURATIONS,
-    gpus::USERS,
+    gpus::STATUS_FACT,
+    gpus::LAYOUT_FACT,
+    gpus::EXACT_MODELS_FACT,
+    gpus::TEMPERATURES_FACT,
+    gpus::DURATIONS_FACT,
+    gpus::USERS_FACT,
     gpus::DRIVER_MEMORY,
     physical_cores::FACT,
-    drain::DETAILS,
-    custom::PRINTED,
-    custom::ERROR,
+    drain::DETAILS_FACT,
+    custom::ORIGINAL_TEXT_FACT,
+    custom::ERROR_FACT,
     isolation::FACT,
     checks::OTHERS,
     #[cfg(feature = "test-fact")]
@@ -110,12 +116,17 @@ pub enum FactSource {
 
 /// How the fact is transmitted, or `None` if `source` may not submit such a fact.
 #[must_use]
-pub fn submitted_fact_kind(source: FactSource, number: u32) -> Option<Kind> {
+pub fn submitted_fact_kind(source: FactSource, number: u32) -> Option<FactKind> {
     let allowed: &[Fact] = match source {
         FactSource::Sensor => gpus::SENSOR_FACTS,
-        FactSource::Programs => {
-            &[custom::FACT, custom::KEYS, custom::PRINTED, custom::ERROR, checks::FACT, checks::OTHERS]
-        }
+        FactSource::Programs => &[
+            custom::FACT,
+            custom::KEYS_FACT,
+            custom::ORIGINAL_TEXT_FACT,
+            custom::ERROR_FACT,
+            checks::FACT,
+            checks::OTHERS,
+        ],
     };
     allowed.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
 }

@@ -1,16 +1,16 @@
 //! The number of physical cores. The `cores` field counts hardware threads.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, number};
 use super::varint;
 use crate::model::HostView;
 
-const NUMBER: u32 = 40;
+const FACT_NUMBER: u32 = 40;
 
 pub(super) const FACT: Fact = Fact::optional(
-    NUMBER,
-    Kind::Metadata,
+    FACT_NUMBER,
+    FactKind::Metadata,
     &[Field::new(
         "physical_cores",
         "PHYSICAL",
@@ -18,19 +18,19 @@ pub(super) const FACT: Fact = Fact::optional(
         Unit::Count,
         |host| number(from_host(host)),
     )
-    .shown_in(Section::Cpu, "Physical cores")
+    .with_detail_row(Section::Cpu, "Physical cores")
     .may_be_unknown()],
     |bytes| varint::read(bytes).is_some_and(|cores| cores > 0),
-    |published, current| published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER),
+    |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),
 );
 
 /// The physical cores of `host`, capped by its usable CPUs. `None` if it does not report its topology.
 #[must_use]
 pub fn from_host(host: &HostView) -> Option<u32> {
-    Some(host.further.get(NUMBER).and_then(varint::read)?.min(host.cores?))
+    Some(host.further.get(FACT_NUMBER).and_then(varint::read)?.min(host.cores?))
 }
 
 /// Adds the count to this host's facts.
-pub fn add_to(facts: &mut HostFacts, cores: u32) {
-    varint::write(cores, |bytes| facts.metadata_facts.put(NUMBER, bytes));
+pub fn add_to_facts(facts: &mut HostFacts, cores: u32) {
+    varint::write(cores, |bytes| facts.metadata_facts.put(FACT_NUMBER, bytes));
 }

@@ -2,10 +2,10 @@
 //! own metrics show the jobs, so that users of different daemons do not all choose the same host.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use crate::model::{Body, NodeId};
 
-const NUMBER: u32 = 27;
+const FACT_NUMBER: u32 = 27;
 
 /// Maximum number of target hosts reported. The most recent are kept.
 pub const PLACEMENT_TARGETS_MAX: usize = 6;
@@ -18,7 +18,7 @@ pub const PLACED_JOBS_MAX: u32 = 16;
 const ENTRY_LEN: usize = 8;
 
 pub(super) const FACT: Fact =
-    Fact::optional(NUMBER, Kind::Report, &[], |bytes| bytes.len().is_multiple_of(ENTRY_LEN), |_, _| false);
+    Fact::optional(FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len().is_multiple_of(ENTRY_LEN), |_, _| false);
 
 /// Jobs that were sent to one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,12 +33,12 @@ pub struct PlacedJobs {
 
 impl PlacedJobs {
     /// Adds the placements to this host's facts.
-    pub fn add_to(placements: &[Self], facts: &mut HostFacts) {
+    pub fn add_to_facts(placements: &[Self], facts: &mut HostFacts) {
         let encode =
             |placement: &Self| [&placement.target.as_bytes()[..], &[placement.jobs, placement.age_seconds]].concat();
         let bytes: Vec<u8> = placements.iter().rev().take(PLACEMENT_TARGETS_MAX).flat_map(encode).collect();
         if !bytes.is_empty() {
-            facts.report_facts.put(NUMBER, &bytes);
+            facts.report_facts.put(FACT_NUMBER, &bytes);
         }
     }
 
@@ -46,7 +46,7 @@ impl PlacedJobs {
     #[must_use]
     pub fn from_report(report: &Body) -> Vec<Self> {
         let (facts, _) = HostFacts::decode(Some(report), &Body::default());
-        let (entries, _) = facts.report_facts.get(NUMBER).unwrap_or_default().as_chunks::<ENTRY_LEN>();
+        let (entries, _) = facts.report_facts.get(FACT_NUMBER).unwrap_or_default().as_chunks::<ENTRY_LEN>();
         let mut remaining = PLACED_JOBS_MAX;
         let read = |[a, b, c, d, e, f, jobs, age_seconds]: &[u8; ENTRY_LEN]| {
             let accepted = u32::from(*jobs).min(remaining);
@@ -69,10 +69,10 @@ mod tests {
     fn keeps_latest_placements_and_caps_jobs_at_16() {
         let placement = |host: u8| PlacedJobs { target: NodeId::from_bytes([host; 6]), jobs: 5, age_seconds: host };
         let mut facts = HostFacts::default();
-        PlacedJobs::add_to(&[], &mut facts);
+        PlacedJobs::add_to_facts(&[], &mut facts);
         assert_eq!(facts, HostFacts::default());
-        PlacedJobs::add_to(&(0..9).map(placement).collect::<Vec<_>>(), &mut facts);
-        assert_eq!(facts.report_facts.get(NUMBER).map(<[u8]>::len), Some(48));
+        PlacedJobs::add_to_facts(&(0..9).map(placement).collect::<Vec<_>>(), &mut facts);
+        assert_eq!(facts.report_facts.get(FACT_NUMBER).map(<[u8]>::len), Some(48));
         let decoded = PlacedJobs::from_report(&facts.encode_report());
         assert_eq!(decoded[0], placement(8));
         assert_eq!(decoded.iter().map(|entry| entry.jobs).collect::<Vec<_>>(), [5, 5, 5, 1, 0, 0]);

@@ -4,17 +4,18 @@
 //! a host without PSI.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, number};
 use super::flags::HostFlags;
 use crate::model::HostView;
 
-const NUMBER: u32 = 17;
+const FACT_NUMBER: u32 = 17;
 
 /// Lower values are reported as 0.
 const NEGLIGIBLE_PERCENT: u8 = 5;
 
-pub(super) const FACT: Fact = Fact::optional(NUMBER, Kind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
+pub(super) const FACT: Fact =
+    Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
 
 const FIELDS: &[Field] = &[
     Field::new(
@@ -24,7 +25,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::from_host(host).map(|pressure| pressure.cpu)),
     )
-    .shown_in(Section::Cpu, "Pressure")
+    .with_detail_row(Section::Cpu, "Pressure")
     .may_be_unknown(),
     Field::new(
         "pressure_memory_percent",
@@ -33,7 +34,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::from_host(host).map(|pressure| pressure.memory)),
     )
-    .shown_in(Section::Memory, "Pressure")
+    .with_detail_row(Section::Memory, "Pressure")
     .may_be_unknown(),
     Field::new(
         "pressure_io_percent",
@@ -42,7 +43,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::from_host(host).map(|pressure| pressure.io)),
     )
-    .shown_in(Section::Disks, "I/O pressure")
+    .with_detail_row(Section::Disks, "I/O pressure")
     .may_be_unknown(),
 ];
 
@@ -61,17 +62,17 @@ impl Pressure {
     /// The values that `host` reports, or `None` if its kernel lacks PSI.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
-        let reported = host.further.get(NUMBER).and_then(read);
+        let reported = host.further.get(FACT_NUMBER).and_then(read);
         reported.or_else(|| HostFlags::from_host(host).reports_pressure.then(Self::default))
     }
 
     /// Adds the values to this host's facts unless all are negligible.
-    pub fn add_to(self, facts: &mut HostFacts) {
+    pub fn add_to_facts(self, facts: &mut HostFacts) {
         let percents =
             [self.cpu, self.memory, self.io].map(|percent| if percent < NEGLIGIBLE_PERCENT { 0 } else { percent });
         let len = percents.iter().rposition(|percent| *percent > 0).map_or(0, |last| last + 1);
         if len > 0 {
-            facts.report_facts.put(NUMBER, &percents[..len]);
+            facts.report_facts.put(FACT_NUMBER, &percents[..len]);
         }
     }
 }

@@ -5,9 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::checks::{CheckLevel, CheckResult};
-use super::gpus::{DriverFault, GpuUnusable, Gpus};
-use super::space::{self, TMP};
+use super::checks::{HealthCheckLevel, HealthCheckResult};
+use super::gpus::{DriverFault, GpuUnusableReason, Gpus};
+use super::space::{self, TMP_DIR_NAME};
 use crate::model::HostView;
 
 /// How serious a problem is. History files store the variant names.
@@ -63,19 +63,20 @@ impl Problem {
     /// The health checks of `host` that do not pass, worst first, with distinct names.
     #[must_use]
     pub fn from_checks(host: &HostView) -> Vec<Self> {
-        let to_problem = |result: CheckResult| {
+        let to_problem = |result: HealthCheckResult| {
             let (name, message) = result.name_and_message();
-            let severity = if result.level == CheckLevel::Warning { Severity::Warning } else { Severity::Failing };
+            let severity =
+                if result.level == HealthCheckLevel::Warning { Severity::Warning } else { Severity::Failing };
             Self { name: name.to_owned(), severity, message: message.to_owned() }
         };
-        let mut problems = CheckResult::all_from_host(host).into_iter().map(to_problem).collect();
+        let mut problems = HealthCheckResult::all_from_host(host).into_iter().map(to_problem).collect();
         sort_and_deduplicate(&mut problems);
         problems
     }
 
     /// That check repeats the GPU facts half a minute later. A program in `checks.d` may have the same name.
     fn is_built_in_gpu_check(&self) -> bool {
-        let is_card = self.message.starts_with("GPU") && self.message.ends_with(GpuUnusable::Failed.as_str());
+        let is_card = self.message.starts_with("GPU") && self.message.ends_with(GpuUnusableReason::Failed.as_str());
         let driver_faults = [DriverFault::Stuck, DriverFault::NeedsReboot].map(DriverFault::as_str);
         self.name == "gpu" && (is_card || driver_faults.contains(&self.message.as_str()))
     }
@@ -95,9 +96,9 @@ fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
 }
 
 fn failed_gpus(host: &HostView) -> Vec<Problem> {
-    let Gpus { trouble, list, .. } = Gpus::all_slots(host).unwrap_or_default();
+    let Gpus { trouble, list, .. } = Gpus::from_host_with_all_slots(host).unwrap_or_default();
     let driver = trouble.map(|fault| ("gpu".to_owned(), format!("driver {}", fault.as_str())));
-    let failed = list.iter().filter(|gpu| gpu.unusable == Some(GpuUnusable::Failed));
+    let failed = list.iter().filter(|gpu| gpu.unusable == Some(GpuUnusableReason::Failed));
     let cards = failed.map(|gpu| (format!("gpu.{}", gpu.index), format!("{} failed", gpu.model)));
     driver
         .into_iter()
@@ -110,7 +111,7 @@ fn failed_gpus(host: &HostView) -> Vec<Problem> {
 fn full_disks(host: &HostView) -> impl Iterator<Item = Problem> {
     let dirs = space::from_host(host).unwrap_or_default().free;
     dirs.into_iter().filter(|(_, free)| *free == Some(0)).map(|(dir, _)| {
-        let (name, dir) = if dir == TMP { ("disk".to_owned(), "/tmp") } else { (disk_check_name(dir), dir) };
+        let (name, dir) = if dir == TMP_DIR_NAME { ("disk".to_owned(), "/tmp") } else { (disk_check_name(dir), dir) };
         Problem { name, severity: Severity::Warning, message: format!("{dir} is full") }
     })
 }

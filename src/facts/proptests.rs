@@ -22,19 +22,19 @@ fn metadata_round_trip(facts: &HostFacts) -> (HostFacts, u32) {
 
 #[test]
 fn fact_numbers_are_unique_and_sorted() {
-    for kind in [Kind::Report, Kind::Metadata] {
+    for kind in [FactKind::Report, FactKind::Metadata] {
         let numbers: Vec<u32> = FACTS.iter().filter(|fact| fact.kind == kind).map(|fact| fact.number).collect();
         assert!(numbers.is_sorted_by(|previous, next| previous < next), "{kind:?}: {numbers:?}");
         let items = FACTS.iter().filter(|fact| fact.kind == kind && matches!(fact.encoding, Encoding::Item { .. }));
         assert!(
             items
                 .map(|fact| fact.number)
-                .eq(0..numbers.iter().filter(|number| **number < FIRST_OPTIONAL_NUMBER).count() as u32)
+                .eq(0..numbers.iter().filter(|number| **number < FIRST_OPTIONAL_FACT_NUMBER).count() as u32)
         );
     }
     // Clients see report and metadata facts together.
     let optional_numbers: Vec<u32> =
-        FACTS.iter().map(|fact| fact.number).filter(|number| *number >= FIRST_OPTIONAL_NUMBER).collect();
+        FACTS.iter().map(|fact| fact.number).filter(|number| *number >= FIRST_OPTIONAL_FACT_NUMBER).collect();
     assert_eq!(optional_numbers.iter().collect::<BTreeSet<_>>().len(), optional_numbers.len());
     let names: BTreeSet<&str> = FIELDS.iter().map(|field| field.name).collect();
     assert_eq!(names.len(), FIELDS.len());
@@ -88,7 +88,7 @@ impl HostFacts {
 }
 
 #[test]
-fn sample_flags_urgent_and_metadata_changes() {
+fn sample_is_marked_for_urgent_or_metadata_changes() {
     let facts = |load, cores| HostFacts {
         load: Load { load1_hundredths: load, ..Load::default() },
         cores: Some(cores),

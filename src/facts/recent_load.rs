@@ -4,28 +4,28 @@
 //! change about a minute later.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, number};
 use super::load::is_significant_change;
 use super::varint;
 use crate::model::HostView;
 
-const NUMBER: u32 = 16;
+const FACT_NUMBER: u32 = 16;
 
 pub(super) const FACT: Fact =
-    Fact::optional(NUMBER, Kind::Report, FIELDS, |bytes| varint::read(bytes).is_some(), is_urgent_change);
+    Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| varint::read(bytes).is_some(), is_urgent_change);
 
 const FIELDS: &[Field] =
     &[Field::new("recent_load", "RECENT", "runnable tasks, averaged over the last 10 s", Unit::Jobs, |host| {
         number(from_host(host))
     })
-    .shown_in(Section::Cpu, "Load (10 s)")
+    .with_detail_row(Section::Cpu, "Load (10 s)")
     .may_be_unknown()];
 
 /// The value that `host` reports.
 #[must_use]
 pub fn from_host(host: &HostView) -> Option<u32> {
-    host.further.get(NUMBER).and_then(varint::read)
+    host.further.get(FACT_NUMBER).and_then(varint::read)
 }
 
 /// Explains a load average that running tasks do not account for. Linux also counts tasks in uninterruptible sleep.
@@ -37,12 +37,12 @@ pub fn explanation(host: &HostView) -> Option<&'static str> {
 }
 
 /// Adds the value to this host's facts.
-pub fn add_to(facts: &mut HostFacts, hundredths: u32) {
-    varint::write(hundredths, |bytes| facts.report_facts.put(NUMBER, bytes));
+pub fn add_to_facts(facts: &mut HostFacts, hundredths: u32) {
+    varint::write(hundredths, |bytes| facts.report_facts.put(FACT_NUMBER, bytes));
 }
 
 pub(super) fn from_facts(facts: &HostFacts) -> Option<u32> {
-    facts.report_facts.get(NUMBER).and_then(varint::read)
+    facts.report_facts.get(FACT_NUMBER).and_then(varint::read)
 }
 
 fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {

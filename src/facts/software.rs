@@ -1,13 +1,13 @@
 //! The version of peermon that runs on a host.
 
-use super::fact::{Encoding, Fact, Kind};
+use super::fact::{Encoding, Fact, FactKind};
 use super::fields::{Field, Section, Unit, text};
 
 pub(super) const FACT: Fact = Fact {
     number: 4,
-    kind: Kind::Metadata,
+    kind: FactKind::Metadata,
     fields: &[Field::new("version", "VERSION", "peermon version", Unit::Text, |host| text(&host.software))
-        .shown_in(Section::System, "Version")],
+        .with_detail_row(Section::System, "Version")],
     encoding: Encoding::Item {
         write: |out, facts| out.text(&facts.software),
         read: |body, facts| body.software().map(|software| facts.software = software),

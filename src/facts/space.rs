@@ -2,40 +2,40 @@
 //! halves, at most once a minute.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value, number};
 use super::varint::amount;
 use crate::model::HostView;
 
-const NUMBER: u32 = 22;
+const FACT_NUMBER: u32 = 22;
 
 /// The name under which the free space of `/tmp` is reported.
-pub const TMP: &str = "tmp";
+pub const TMP_DIR_NAME: &str = "tmp";
 
 /// Maximum number of additional directories. Their names share the host metadata with the labels.
 pub const DIRS_MAX: usize = 4;
 /// Maximum length of a directory's name.
-pub const DIR_NAME_MAX: usize = 12;
+pub const DIR_NAME_LEN_MAX: usize = 12;
 
 pub(super) const FACT: Fact =
-    Fact::optional(NUMBER, Kind::Metadata, FIELDS, |bytes| read(bytes).is_some(), is_urgent_change);
+    Fact::optional(FACT_NUMBER, FactKind::Metadata, FIELDS, |bytes| read(bytes).is_some(), is_urgent_change);
 
 const FIELDS: &[Field] = &[
     Field::new("swap_used_bytes", "SWAPPED", "swap space in use, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(from_host(host).and_then(|space| space.swap_used))
     })
-    .shown_in(Section::Memory, "Swap used")
+    .with_detail_row(Section::Memory, "Swap used")
     .may_be_unknown(),
     Field::new("tmp_free_bytes", "TMP", "free space in /tmp, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(from_host(host).and_then(|space| space.free.first().and_then(|(_, free)| *free)))
     })
-    .shown_in(Section::Disks, "Free in /tmp")
+    .with_detail_row(Section::Disks, "Free in /tmp")
     .may_be_unknown(),
     Field::new("free", "DISK FREE", "free space in the directories configured as sense.paths", Unit::Amounts, |host| {
         let dirs = from_host(host).map(|space| space.free).unwrap_or_default();
         Value::Amounts(dirs.into_iter().skip(1).map(|(name, free)| (name.to_owned(), free)).collect())
     })
-    .shown_in(Section::Disks, "Free space"),
+    .with_detail_row(Section::Disks, "Free space"),
 ];
 
 /// Sizes in bytes.
@@ -43,41 +43,41 @@ const FIELDS: &[Field] = &[
 pub struct DiskSpace<'a> {
     /// `None` if unknown.
     pub swap_used: Option<u64>,
-    /// Free space by name. [`TMP`] comes first, even if its value is unknown.
+    /// Free space by name. [`TMP_DIR_NAME`] comes first, even if its value is unknown.
     pub free: Vec<(&'a str, Option<u64>)>,
 }
 
 /// The values that `host` reports.
 #[must_use]
 pub fn from_host(host: &HostView) -> Option<DiskSpace<'_>> {
-    read(host.further.get(NUMBER)?)
+    read(host.further.get(FACT_NUMBER)?)
 }
 
 /// The free bytes in the named directory, if `host` reports them.
 #[must_use]
-pub fn free_in(host: &HostView, name: &str) -> Option<u64> {
+pub fn free_bytes_in_dir(host: &HostView, name: &str) -> Option<u64> {
     from_host(host)?.free.into_iter().find(|(dir_name, _)| *dir_name == name).and_then(|(_, free)| free)
 }
 
 impl DiskSpace<'_> {
     /// Adds the values to this host's facts if any is known.
-    pub fn add_to(&self, facts: &mut HostFacts) {
-        let tmp = self.free.iter().find(|(name, _)| *name == TMP).and_then(|(_, free)| *free);
-        let dirs = self.free.iter().filter(|(name, _)| *name != TMP).take(DIRS_MAX);
+    pub fn add_to_facts(&self, facts: &mut HostFacts) {
+        let tmp = self.free.iter().find(|(name, _)| *name == TMP_DIR_NAME).and_then(|(_, free)| *free);
+        let dirs = self.free.iter().filter(|(name, _)| *name != TMP_DIR_NAME).take(DIRS_MAX);
         let mut bytes = vec![amount::write(self.swap_used), amount::write(tmp)];
         for (name, free) in dirs {
             bytes.extend([amount::write(*free), name.len() as u8]);
             bytes.extend(name.bytes());
         }
-        if bytes != [amount::UNKNOWN; 2] {
-            facts.metadata_facts.put(NUMBER, &bytes);
+        if bytes != [amount::UNKNOWN_SIZE_CODE; 2] {
+            facts.metadata_facts.put(FACT_NUMBER, &bytes);
         }
     }
 }
 
 fn read(bytes: &[u8]) -> Option<DiskSpace<'_>> {
     let [swap_used, tmp, rest @ ..] = bytes else { return None };
-    let (mut free, mut rest) = (vec![(TMP, amount::read(*tmp))], rest);
+    let (mut free, mut rest) = (vec![(TMP_DIR_NAME, amount::read(*tmp))], rest);
     while let [code, len, remainder @ ..] = rest {
         let (name, next) = remainder.split_at_checked(usize::from(*len))?;
         let name = str::from_utf8(name).ok().filter(|name| is_valid_dir_name(name))?;
@@ -91,12 +91,12 @@ fn read(bytes: &[u8]) -> Option<DiskSpace<'_>> {
 #[must_use]
 pub fn is_valid_dir_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    (1..=DIR_NAME_MAX).contains(&name.len()) && name.bytes().all(is_allowed) && name != TMP
+    (1..=DIR_NAME_LEN_MAX).contains(&name.len()) && name.bytes().all(is_allowed) && name != TMP_DIR_NAME
 }
 
 /// Compares the encoded sizes position by position.
 fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
-    let (published, current) = (published.metadata_facts.get(NUMBER), current.metadata_facts.get(NUMBER));
+    let (published, current) = (published.metadata_facts.get(FACT_NUMBER), current.metadata_facts.get(FACT_NUMBER));
     let (Some(published), Some(current)) = (published.and_then(read), current.and_then(read)) else {
         return published != current;
     };

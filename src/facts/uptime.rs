@@ -1,13 +1,13 @@
 //! A host's uptime in seconds when its metadata was created. Readers add the metadata's age.
 
-use super::fact::{Encoding, Fact, Kind};
+use super::fact::{Encoding, Fact, FactKind};
 use super::fields::{Field, Section, Unit, number};
 
 pub(super) const FACT: Fact = Fact {
     number: 2,
-    kind: Kind::Metadata,
+    kind: FactKind::Metadata,
     fields: &[Field::new("uptime_seconds", "UP", "time since boot", Unit::Seconds, |host| number(host.uptime_seconds))
-        .shown_in(Section::System, "Uptime")
+        .with_detail_row(Section::System, "Uptime")
         .may_be_unknown()
         .default_column()],
     encoding: Encoding::Item {

@@ -2,59 +2,61 @@
 //! User names are published only if the settings allow it. Idle time is never published.
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value, number};
 use super::flags::HostFlags;
 use crate::model::HostView;
 
-const NUMBER: u32 = 18;
-const NAMES_NUMBER: u32 = 24;
+const FACT_NUMBER: u32 = 18;
+const NAMES_FACT_NUMBER: u32 = 24;
 
 /// Flag bits of the byte. The lower bits hold the number of users.
-const CONSOLE: u8 = 0x80;
-const AVOIDED: u8 = 0x40;
+const CONSOLE_IN_USE_BIT: u8 = 0x80;
+const AVOID_HOST_BIT: u8 = 0x40;
 
 /// Limits on the number of names in the host metadata and on their total length, including separators.
 const NAMES_MAX: usize = 8;
 const NAMES_BYTES_MAX: usize = 64;
 
 pub(super) const FACT: Fact = Fact::optional(
-    NUMBER,
-    Kind::Report,
+    FACT_NUMBER,
+    FactKind::Report,
     &[
         Field::new("users", "USERS", "number of logged-in users", Unit::Count, |host| {
-            number(Presence::from_host(host).map(|presence| presence.users))
+            number(UserPresence::from_host(host).map(|presence| presence.users))
         })
-        .shown_in(Section::Users, "Logged in")
+        .with_detail_row(Section::Users, "Logged in")
         .may_be_unknown()
         .conditional_column(),
         Field::new("console", "CONSOLE", "whether a user is at the console", Unit::Flag, |host| {
-            Presence::from_host(host).map_or(Value::Unknown, |presence| Value::Flag(presence.console))
+            UserPresence::from_host(host).map_or(Value::Unknown, |presence| Value::Flag(presence.console))
         })
-        .shown_in(Section::Users, "Console in use")
+        .with_detail_row(Section::Users, "Console in use")
         .may_be_unknown(),
     ],
     |bytes| matches!(bytes, [byte] if *byte != 0),
     // A user who logs in at the console needs the machine immediately.
     |published, current| {
-        published.report_facts.get(NUMBER).is_some_and(is_console_in_use)
-            != current.report_facts.get(NUMBER).is_some_and(is_console_in_use)
+        published.report_facts.get(FACT_NUMBER).is_some_and(is_console_in_use)
+            != current.report_facts.get(FACT_NUMBER).is_some_and(is_console_in_use)
     },
 );
 
-pub(super) const USER_NAMES: Fact = Fact::optional(
-    NAMES_NUMBER,
-    Kind::Metadata,
+pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
+    NAMES_FACT_NUMBER,
+    FactKind::Metadata,
     &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::TextList, |host| {
-        Value::TextList(Presence::names(host))
+        Value::TextList(UserPresence::names(host))
     })
-    .shown_in(Section::Users, "Names")],
+    .with_detail_row(Section::Users, "Names")],
     |bytes| read_names(bytes).is_some(),
-    |published, current| published.metadata_facts.get(NAMES_NUMBER) != current.metadata_facts.get(NAMES_NUMBER),
+    |published, current| {
+        published.metadata_facts.get(NAMES_FACT_NUMBER) != current.metadata_facts.get(NAMES_FACT_NUMBER)
+    },
 );
 
 fn is_console_in_use(bytes: &[u8]) -> bool {
-    bytes.first().is_some_and(|byte| byte & CONSOLE != 0)
+    bytes.first().is_some_and(|byte| byte & CONSOLE_IN_USE_BIT != 0)
 }
 
 /// Names that are safe on a terminal.
@@ -67,13 +69,13 @@ fn read_names(bytes: &[u8]) -> Option<Vec<String>> {
 
 /// The users of one host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Presence {
+pub struct UserPresence {
     /// The number of users, capped at 63.
     pub users: u32,
     /// Whether the console is in use.
     pub console: bool,
     /// Whether the host asks to rank lower while the console is in use.
-    pub is_avoided: bool,
+    pub should_avoid_host: bool,
 }
 
 /// How a host is treated while its console is in use.
@@ -88,18 +90,18 @@ pub enum ConsolePolicy {
     Ignore,
 }
 
-impl Presence {
+impl UserPresence {
     /// The names of all fields that reveal user presence.
     pub const FIELDS: [&str; 3] = ["users", "user_names", "console"];
 
     /// The value that `host` reports, or `None` if it is unknown or not shared.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
-        match host.further.get(NUMBER) {
+        match host.further.get(FACT_NUMBER) {
             Some([byte]) => Some(Self {
-                users: u32::from(byte & (AVOIDED - 1)),
-                console: byte & CONSOLE != 0,
-                is_avoided: byte & AVOIDED != 0,
+                users: u32::from(byte & (AVOID_HOST_BIT - 1)),
+                console: byte & CONSOLE_IN_USE_BIT != 0,
+                should_avoid_host: byte & AVOID_HOST_BIT != 0,
             }),
             Some(_) | None => HostFlags::from_host(host).reports_users.then(Self::default),
         }
@@ -107,22 +109,23 @@ impl Presence {
 
     /// Whether ranking adds one job per core for a console user.
     #[must_use]
-    pub fn is_avoided_at(host: &HostView) -> bool {
-        matches!(host.further.get(NUMBER), Some([byte]) if byte & CONSOLE != 0 && byte & AVOIDED != 0)
+    pub fn is_avoided_for_console_user(host: &HostView) -> bool {
+        matches!(host.further.get(FACT_NUMBER), Some([byte]) if byte & CONSOLE_IN_USE_BIT != 0 && byte & AVOID_HOST_BIT != 0)
     }
 
     /// The names of the logged-in users, if `host` shares them.
     #[must_use]
     pub fn names(host: &HostView) -> Vec<String> {
-        host.further.get(NAMES_NUMBER).and_then(read_names).unwrap_or_default()
+        host.further.get(NAMES_FACT_NUMBER).and_then(read_names).unwrap_or_default()
     }
 
     /// Adds the value to this host's facts if any user is present.
-    pub fn add_to(self, facts: &mut HostFacts, user_names: &[String]) {
-        let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(AVOIDED - 1);
-        let console_flags = if self.console { CONSOLE | if self.is_avoided { AVOIDED } else { 0 } } else { 0 };
+    pub fn add_to_facts(self, facts: &mut HostFacts, user_names: &[String]) {
+        let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(AVOID_HOST_BIT - 1);
+        let console_flags =
+            if self.console { CONSOLE_IN_USE_BIT | if self.should_avoid_host { AVOID_HOST_BIT } else { 0 } } else { 0 };
         if users | console_flags > 0 {
-            facts.report_facts.put(NUMBER, &[users | console_flags]);
+            facts.report_facts.put(FACT_NUMBER, &[users | console_flags]);
         }
         let mut text = String::new();
         for name in user_names.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).take(NAMES_MAX) {
@@ -132,25 +135,25 @@ impl Presence {
             }
         }
         if !text.is_empty() {
-            facts.metadata_facts.put(NAMES_NUMBER, text.as_bytes());
+            facts.metadata_facts.put(NAMES_FACT_NUMBER, text.as_bytes());
         }
     }
 
     /// Applies the privacy settings: `share_presence` publishes user presence, and `share_names` also the names.
     pub fn apply_settings(facts: &mut HostFacts, share_presence: bool, share_names: bool, policy: ConsolePolicy) {
-        let byte = facts.report_facts.get(NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0);
-        if policy == ConsolePolicy::Exclude && byte & CONSOLE != 0 {
+        let byte = facts.report_facts.get(FACT_NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0);
+        if policy == ConsolePolicy::Exclude && byte & CONSOLE_IN_USE_BIT != 0 {
             facts.refuses_work = true;
         }
-        if policy != ConsolePolicy::Avoid && byte & AVOIDED != 0 {
-            facts.report_facts.put(NUMBER, &[byte & !AVOIDED]);
+        if policy != ConsolePolicy::Avoid && byte & AVOID_HOST_BIT != 0 {
+            facts.report_facts.put(FACT_NUMBER, &[byte & !AVOID_HOST_BIT]);
         }
         if !share_presence {
-            facts.report_facts.remove(NUMBER);
+            facts.report_facts.remove(FACT_NUMBER);
             HostFlags::hide_users(facts);
         }
         if !(share_presence && share_names) {
-            facts.metadata_facts.remove(NAMES_NUMBER);
+            facts.metadata_facts.remove(NAMES_FACT_NUMBER);
         }
     }
 }
@@ -161,25 +164,25 @@ mod tests {
 
     fn published_facts(share_presence: bool, share_names: bool, policy: ConsolePolicy) -> HostFacts {
         let mut facts = HostFacts::default();
-        Presence { users: 2, console: true, is_avoided: true }
-            .add_to(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
-        HostFlags { reports_users: true, ..HostFlags::default() }.add_to(&mut facts);
-        Presence::apply_settings(&mut facts, share_presence, share_names, policy);
+        UserPresence { users: 2, console: true, should_avoid_host: true }
+            .add_to_facts(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
+        HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(&mut facts);
+        UserPresence::apply_settings(&mut facts, share_presence, share_names, policy);
         facts
     }
 
     #[test]
-    fn presence_respects_privacy_and_console_settings() {
+    fn published_user_info_follows_privacy_and_console_settings() {
         let facts = published_facts(true, false, ConsolePolicy::Avoid);
         assert_eq!(
-            (facts.report_facts.get(NUMBER), facts.metadata_facts.get(NAMES_NUMBER)),
-            (Some(&[CONSOLE | AVOIDED | 2][..]), None)
+            (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(NAMES_FACT_NUMBER)),
+            (Some(&[CONSOLE_IN_USE_BIT | AVOID_HOST_BIT | 2][..]), None)
         );
         assert!(!facts.refuses_work);
         let facts = published_facts(true, true, ConsolePolicy::Ignore);
-        assert_eq!(facts.report_facts.get(NUMBER), Some(&[CONSOLE | 2][..]));
+        assert_eq!(facts.report_facts.get(FACT_NUMBER), Some(&[CONSOLE_IN_USE_BIT | 2][..]));
         assert_eq!(
-            facts.metadata_facts.get(NAMES_NUMBER),
+            facts.metadata_facts.get(NAMES_FACT_NUMBER),
             Some(&b"ada"[..]),
             "names with control characters are dropped"
         );

@@ -17,30 +17,32 @@ pub(super) fn read(bytes: &[u8]) -> Option<u32> {
 /// rounded down by up to a sixth.
 pub(super) mod amount {
     /// The code of an unknown size.
-    pub const UNKNOWN: u8 = u8::MAX;
+    pub const UNKNOWN_SIZE_CODE: u8 = u8::MAX;
 
     /// The steps of the first doubling.
-    const STEPS: [u64; 4] = [1 << 20, 1_246_974, 1_482_910, 1_763_488];
+    const SIZE_STEP_BYTES: [u64; 4] = [1 << 20, 1_246_974, 1_482_910, 1_763_488];
 
     /// The code of the largest size, 4 EiB, which exceeds any disk.
-    const CODE_MAX: u8 = 4 * 42;
+    const SIZE_CODE_MAX: u8 = 4 * 42;
 
     pub fn write(bytes: Option<u64>) -> u8 {
-        bytes.map_or(UNKNOWN, |bytes| (0..=CODE_MAX).rev().find(|code| value(*code) <= bytes).unwrap_or(0))
+        bytes.map_or(UNKNOWN_SIZE_CODE, |bytes| {
+            (0..=SIZE_CODE_MAX).rev().find(|code| value(*code) <= bytes).unwrap_or(0)
+        })
     }
 
     pub fn read(code: u8) -> Option<u64> {
-        (code != UNKNOWN).then(|| value(code.min(CODE_MAX)))
+        (code != UNKNOWN_SIZE_CODE).then(|| value(code.min(SIZE_CODE_MAX)))
     }
 
     fn value(code: u8) -> u64 {
         let Some(code) = code.checked_sub(1) else { return 0 };
-        STEPS[usize::from(code % 4)] << (code / 4)
+        SIZE_STEP_BYTES[usize::from(code % 4)] << (code / 4)
     }
 
     /// Whether the size differs enough from `published` to be published again.
     pub fn is_significant_change(published: u8, current: u8) -> bool {
-        (published == UNKNOWN) != (current == UNKNOWN) || published.abs_diff(current) >= 4
+        (published == UNKNOWN_SIZE_CODE) != (current == UNKNOWN_SIZE_CODE) || published.abs_diff(current) >= 4
     }
 }
 
@@ -60,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn size_rounds_down_by_at_most_one_sixth() {
+    fn encoded_size_rounds_down_by_at_most_one_sixth() {
         assert_eq!(amount::read(amount::write(None)), None);
         assert_eq!(amount::read(amount::write(Some(1_000_000))), Some(0));
         for bytes in (20..62).flat_map(|shift| [1 << shift, (1 << shift) + 12_345, (3 << shift) / 2]) {

@@ -5,7 +5,7 @@ use crate::model::{Age, HostView, Row, Timestamp};
 
 /// The client's view of the row at `now`. `pending_hundredths` is zero; the daemon fills it in.
 #[must_use]
-pub fn view(row: &Row, now: Timestamp) -> HostView {
+pub fn host_view_from_row(row: &Row, now: Timestamp) -> HostView {
     let metadata = &row.card;
     let (facts, _) = HostFacts::decode(row.quick.as_ref(), &metadata.slow);
     let mut addresses = vec![metadata.endpoint.address];

@@ -31,7 +31,7 @@ impl Exclusions {
         self.0.insert(host, Exclusion { failure, retry: None });
     }
 
-    pub fn postpone(&mut self, host: NodeId, failure: Failure) {
+    pub fn exclude_temporarily(&mut self, host: NodeId, failure: Failure) {
         let previous = self.0.get(&host).and_then(|exclusion| exclusion.retry);
         let delay = previous.map_or(Duration::from_secs(1), |(delay, _)| (delay * 2).min(RETRY_DELAY_MAX));
         self.0.insert(host, Exclusion { failure, retry: Some((delay, clock::now().after(delay))) });
@@ -51,8 +51,8 @@ impl Exclusions {
             exclusion.is_none()
         });
         let can_recover = hosts.len() + removed.iter().filter(|exclusion| exclusion.is_temporary()).count() >= count;
-        let decisive = removed.into_iter().find(|exclusion| exclusion.is_temporary() == can_recover);
-        decisive.filter(|_| hosts.len() < count).map_or(Ok(()), Err)
+        let reported_exclusion = removed.into_iter().find(|exclusion| exclusion.is_temporary() == can_recover);
+        reported_exclusion.filter(|_| hosts.len() < count).map_or(Ok(()), Err)
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
     fn waits_only_if_enough_hosts_can_recover() {
         let mut exclusions = Exclusions::default();
         exclusions.exclude(NodeId::from_u64(1), Failure::new(Exit::Network, "denied", ""));
-        exclusions.postpone(NodeId::from_u64(2), Failure::new(Exit::Network, "down", ""));
+        exclusions.exclude_temporarily(NodeId::from_u64(2), Failure::new(Exit::Network, "down", ""));
         exclusions.0.entry(NodeId::from_u64(2)).and_modify(|exclusion| {
             exclusion.retry = Some((RETRY_DELAY_MAX, clock::now().after(Duration::from_secs(3600))));
         });

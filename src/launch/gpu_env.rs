@@ -13,7 +13,7 @@ use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
 
 /// The variables that select GPUs by their number or UUID on one host.
-pub(crate) const SELECTOR_VARS: [&str; 7] = [
+pub(crate) const GPU_SELECTOR_VARS: [&str; 7] = [
     "CUDA_VISIBLE_DEVICES",
     "NVIDIA_VISIBLE_DEVICES",
     "ROCR_VISIBLE_DEVICES",
@@ -40,7 +40,7 @@ const UUIDS_NOT_FOUND: &str = "cannot find the reserved GPUs in the output of nv
 
 /// Some GPUs of one host, all of one vendor.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Devices {
+pub(crate) struct SelectedGpus {
     /// Their indices among that vendor's GPUs.
     indices: Vec<usize>,
     vendor: GpuVendor,
@@ -49,10 +49,10 @@ pub(crate) struct Devices {
     uuid_keys: Option<Vec<String>>,
 }
 
-impl Devices {
+impl SelectedGpus {
     /// The GPUs of `host` in the slot mask `granted`, or `None` if there are none.
     pub fn new(host: &HostView, granted: u32, by_uuid: bool) -> Option<Self> {
-        Self::from_slots(&Gpus::all_slots(host)?.list, granted, by_uuid)
+        Self::from_slots(&Gpus::from_host_with_all_slots(host)?.list, granted, by_uuid)
     }
 
     fn from_slots(slots: &[Gpu], granted: u32, by_uuid: bool) -> Option<Self> {
@@ -143,8 +143,8 @@ impl Devices {
 }
 
 /// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
-pub(crate) fn hide_reserved(local_host: &HostView) -> io::Result<(Vec<(&'static str, String)>, bool)> {
-    let slots = Gpus::all_slots(local_host).map(|gpus| gpus.list).unwrap_or_default();
+pub(crate) fn env_hiding_reserved_gpus(local_host: &HostView) -> io::Result<(Vec<(&'static str, String)>, bool)> {
+    let slots = Gpus::from_host_with_all_slots(local_host).map(|gpus| gpus.list).unwrap_or_default();
     let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();
     let mut variables = Vec::new();
     for vendor in GpuVendor::ALL {
@@ -153,7 +153,7 @@ pub(crate) fn hide_reserved(local_host: &HostView) -> io::Result<(Vec<(&'static 
             continue;
         }
         let visible = same_vendor().filter(|gpu| is_visible(gpu)).map(|gpu| 1 << gpu.slot).sum();
-        match (Devices::from_slots(&slots, visible, false), vendor) {
+        match (SelectedGpus::from_slots(&slots, visible, false), vendor) {
             (Some(devices), _) => variables.extend(devices.environment()?),
             (None, GpuVendor::Nvidia) => variables.push(("CUDA_VISIBLE_DEVICES", String::new())),
             (None, GpuVendor::Amd) => variables.push(("ROCR_VISIBLE_DEVICES", String::new())),
@@ -167,7 +167,7 @@ pub(crate) fn hide_reserved(local_host: &HostView) -> io::Result<(Vec<(&'static 
     Ok((variables, is_any_visible))
 }
 
-impl fmt::Display for Devices {
+impl fmt::Display for SelectedGpus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = if self.indices.len() == 1 { "" } else { "s" };
         write!(f, "GPU{plural} {} ({})", self.index_list(), self.model)
@@ -179,12 +179,12 @@ mod tests {
     use std::process::Output;
 
     use super::*;
-    use crate::facts::GpuUnusable;
+    use crate::facts::GpuUnusableReason;
 
     /// Slots 0 and 3 of a host that reports no driver indices, like an older version.
-    fn devices(vendor: GpuVendor, by_uuid: bool) -> Devices {
+    fn devices(vendor: GpuVendor, by_uuid: bool) -> SelectedGpus {
         let slots = [0, 1, 2, 3].map(|slot| Gpu { vendor, ..gpu(slot) });
-        Devices::from_slots(&slots, 0b1001, by_uuid).unwrap()
+        SelectedGpus::from_slots(&slots, 0b1001, by_uuid).unwrap()
     }
 
     fn gpu(slot: usize) -> Gpu {
@@ -192,14 +192,14 @@ mod tests {
     }
 
     #[track_caller]
-    fn run(devices: &Devices, user_command: &[&str]) -> String {
+    fn run(devices: &SelectedGpus, user_command: &[&str]) -> String {
         let output = run_in_shell(devices, user_command);
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
     /// Runs the command with /bin/sh as the login shell.
-    fn run_in_shell(devices: &Devices, user_command: &[&str]) -> Output {
+    fn run_in_shell(devices: &SelectedGpus, user_command: &[&str]) -> Output {
         let user_command: Vec<OsString> = user_command.iter().map(OsString::from).collect();
         let dir = tempfile::tempdir().unwrap();
         let smi_output = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
@@ -239,19 +239,19 @@ mod tests {
     #[test]
     fn gpus_under_mps_are_selected_by_uuid() {
         let slots = [(0, 1), (1, 3)].map(|(slot, card)| Gpu { driver_index: Some(card), mps: true, ..gpu(slot) });
-        let devices = Devices::from_slots(&slots, 0b10, false).unwrap();
+        let devices = SelectedGpus::from_slots(&slots, 0b10, false).unwrap();
         assert_eq!(run(&devices, &["echo $CUDA_VISIBLE_DEVICES"]), "GPU-e\n");
     }
 
     #[test]
-    fn failed_card_does_not_shift_the_selection() {
+    fn failed_gpu_does_not_change_which_gpus_are_selected() {
         let mut slots = [(0, 0), (1, 0), (2, 1), (3, 2), (4, 3)].map(|(slot, card)| Gpu {
             driver_index: Some(card),
             mig: card == 0,
             ..gpu(slot)
         });
-        slots[3].unusable = Some(GpuUnusable::Failed);
-        let devices = |granted| Devices::from_slots(&slots, granted, false).unwrap();
+        slots[3].unusable = Some(GpuUnusableReason::Failed);
+        let devices = |granted| SelectedGpus::from_slots(&slots, granted, false).unwrap();
         assert_eq!(run(&devices(0b10010), &["echo $CUDA_VISIBLE_DEVICES"]), "MIG-c,GPU-e\n");
         let missing = run_in_shell(&devices(0b01100), &["echo started"]);
         assert_eq!((missing.status.code(), missing.stdout.len()), (Some(125), 0));

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::exclusions::{Exclusion, Exclusions};
-use super::reserve::{Grant, Reserver, Round};
+use super::reserve::{GrantedReservation, ReservationRequester, SelectionRound};
 use super::ssh::candidates::{ProbeResults, is_probing_enabled, keep_trusted_names, report_retry, select_candidates};
-use super::ssh::command::{Login, SshCommand};
+use super::ssh::command::{LoginSettings, SshCommand};
 use super::ssh::forwarding::report_disabled_forwardings;
-use super::ssh::handover::Handover;
+use super::ssh::handover::SocketHandover;
 use super::ssh::last_host;
 use super::ssh::route::Route;
 use crate::cli::args::ClientArgs;
@@ -22,11 +22,11 @@ use crate::model::{HostName, HostView, NodeId};
 use crate::os::net::probe;
 use crate::os::process::privileges;
 use crate::scheduler::placement::Ranking;
-use crate::scheduler::reservation::waiter::QUEUES_MAX;
+use crate::scheduler::reservation::waiter::QUEUED_HOSTS_MAX;
 
 /// How the host is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Selection {
+pub(crate) enum HostSelection {
     Best,
     /// The user's usual host among the nearly best.
     Sticky,
@@ -38,7 +38,7 @@ pub(crate) enum Selection {
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub host: HostView,
-    pub grant: Option<Grant>,
+    pub grant: Option<GrantedReservation>,
     /// The ssh command up to the destination. The remote command follows.
     pub ssh: SshCommand,
     /// False if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
@@ -49,26 +49,26 @@ pub(crate) struct Connection {
 #[derive(Debug)]
 pub(crate) struct Launcher<'a> {
     pub query: HostQuery,
-    pub login: Login,
-    pub selection: Selection,
+    pub login: LoginSettings,
+    pub selection: HostSelection,
     /// The number of hosts to try.
     pub max_candidates: Option<Count>,
     pub should_probe: bool,
-    pub counts_as_pending: bool,
+    pub adds_pending_load: bool,
     pub verbose: bool,
     exclusions: Exclusions,
     console: &'a Console,
 }
 
 impl<'a> Launcher<'a> {
-    pub fn new(query: HostQuery, login: Login, console: &'a Console) -> Self {
+    pub fn new(query: HostQuery, login: LoginSettings, console: &'a Console) -> Self {
         Self {
             should_probe: is_probing_enabled(&query.settings),
             query,
             login,
-            selection: Selection::Best,
+            selection: HostSelection::Best,
             max_candidates: None,
-            counts_as_pending: true,
+            adds_pending_load: true,
             verbose: false,
             exclusions: Exclusions::default(),
             console,
@@ -77,14 +77,14 @@ impl<'a> Launcher<'a> {
 
     /// Returns the best hosts that grant the request and whose sshd answers, as many as `reserver` requests, waiting as long
     /// as it allows. It holds no grant while it waits, so competing requests cannot deadlock.
-    pub fn connect(&mut self, reserver: &mut Reserver) -> Result<Vec<Connection>, Failure> {
+    pub fn connect(&mut self, reserver: &mut ReservationRequester) -> Result<Vec<Connection>, Failure> {
         self.connect_among(reserver, |_| Ok(()))
     }
 
     /// Like [`Launcher::connect`], but `narrow` can change the ranking of each round, or fail the round.
     pub fn connect_among(
         &mut self,
-        reserver: &mut Reserver,
+        reserver: &mut ReservationRequester,
         mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
         let query = self.query.clone();
@@ -96,7 +96,7 @@ impl<'a> Launcher<'a> {
                 count => self.connect_many(count, reserver, round),
             }
         })?;
-        if self.counts_as_pending {
+        if self.adds_pending_load {
             report_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
         Ok(connections)
@@ -104,14 +104,17 @@ impl<'a> Launcher<'a> {
 
     /// Returns the best host without contacting it.
     pub fn preview(&self) -> Result<Connection, Failure> {
-        let table = self.query.fetch_and_warn(self.console)?.table;
+        let table = self.query.fetch_and_print_warnings(self.console)?.table;
         let mut ranking = self.query.rank(&table);
         self.adjust_ranking(&mut ranking, true);
         let (hosts, limit) = self.candidates(&table, &ranking)?;
         self.print_candidates(&hosts[..limit.min(hosts.len())], &table);
         let host = hosts[0];
-        let route =
-            if self.should_probe { Route::resolve(&self.login, host) } else { Route::unprobed(&self.login, host) };
+        let route = if self.should_probe {
+            Route::resolve(&self.login, host)
+        } else {
+            Route::without_probing(&self.login, host)
+        };
         if self.should_probe && self.verbose {
             let reason = route.probe_addresses.as_ref().err().map_or("--print does not connect", String::as_str);
             self.console.info(format_args!("no probe: {reason}"));
@@ -120,16 +123,16 @@ impl<'a> Launcher<'a> {
     }
 
     /// Returns the grants that no job took over, and leaves the queues. If the daemon is down, the grants expire instead.
-    pub fn abandon(&self, reserver: &mut Reserver) {
+    pub fn cancel_reservations(&self, reserver: &mut ReservationRequester) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
             reserver.cancel(&mut client, |_| true);
         }
     }
 
-    /// Like [`Launcher::abandon`], but keeps the queue positions for another attempt.
-    pub fn return_grants(&self, reserver: &mut Reserver) {
+    /// Like [`Launcher::cancel_reservations`], but keeps the queue positions for another attempt.
+    pub fn release_reservations(&self, reserver: &mut ReservationRequester) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
-            reserver.step_back(&mut client, |_| true);
+            reserver.release_keeping_queue_position(&mut client, |_| true);
         }
     }
 
@@ -140,18 +143,18 @@ impl<'a> Launcher<'a> {
     }
 
     /// Returns the grants and avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect`] waits.
-    pub fn postpone(&mut self, host: NodeId, failure: Failure, reserver: &mut Reserver) {
+    pub fn postpone(&mut self, host: NodeId, failure: Failure, reserver: &mut ReservationRequester) {
         if !self.exclusions.has_failed(host) {
             self.console.warn(format_args!("{}; trying again", failure.message));
         }
-        self.exclusions.postpone(host, failure);
-        self.return_grants(reserver);
+        self.exclusions.exclude_temporarily(host, failure);
+        self.release_reservations(reserver);
     }
 
     /// Applies `[ssh] names` and `--sticky`.
     fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         keep_trusted_names(&self.query, ranking, should_explain.then_some(self.console));
-        if self.selection == Selection::Sticky {
+        if self.selection == HostSelection::Sticky {
             ranking.prefer_usual_host(&privileges::current_uid().to_string());
         }
         if should_explain {
@@ -166,9 +169,9 @@ impl<'a> Launcher<'a> {
         ranking: &Ranking<'t>,
     ) -> Result<(Vec<&'t HostView>, usize), Failure> {
         Ok(match &self.selection {
-            Selection::Named(name) => (vec![last_host::find_if_up(name.as_str(), "the selected host", table)?], 1),
-            Selection::Last => (vec![last_host::find(&self.query.settings.environment, table)?], 1),
-            Selection::Best | Selection::Sticky => {
+            HostSelection::Named(name) => (vec![last_host::find_if_up(name.as_str(), "the selected host", table)?], 1),
+            HostSelection::Last => (vec![last_host::find(&self.query.settings.environment, table)?], 1),
+            HostSelection::Best | HostSelection::Sticky => {
                 (ranking.best(usize::MAX), select_candidates(&self.query, table, ranking, self.max_candidates)?.len())
             }
         })
@@ -177,32 +180,36 @@ impl<'a> Launcher<'a> {
     fn print_candidates(&self, hosts: &[&HostView], table: &HostTable) {
         if self.verbose {
             let fields = table::columns(&[], self.login.naming, &table.hosts);
-            self.console.print_stderr(&table::hosts(hosts, &fields, render::Style::Plain));
+            self.console.print_stderr(&table::hosts(hosts, &fields, render::ColourStyle::Plain));
         }
     }
 
-    fn connect_one(&mut self, reserver: &mut Reserver, round: &mut Round<'_>) -> Result<Connection, Failure> {
+    fn connect_one(
+        &mut self,
+        reserver: &mut ReservationRequester,
+        round: &mut SelectionRound<'_>,
+    ) -> Result<Connection, Failure> {
         let (mut hosts, mut limit) = self.candidates(round.table, &round.ranking)?;
         self.exclusions.filter(&mut hosts, |host| host.id, 1).map_err(|exclusion| fail_round(round, exclusion))?;
-        if reserver.needs_grant() {
+        if reserver.needs_reservation() {
             hosts = reserver.order_candidates(hosts);
-            limit = if self.max_candidates.is_some() { limit } else { limit.max(QUEUES_MAX) };
+            limit = if self.max_candidates.is_some() { limit } else { limit.max(QUEUED_HOSTS_MAX) };
         }
         hosts.truncate(limit);
         if reserver.is_first_round() {
             self.print_candidates(&hosts, round.table);
         }
-        if !reserver.needs_grant() {
+        if !reserver.needs_reservation() {
             return self.connect_first_reachable(&hosts).or_else(|failure| {
                 self.skip_unreachable(&hosts, &failure, reserver, round.client)?;
-                round.is_outage = true;
+                round.is_daemon_outage = true;
                 Err(failure)
             });
         }
         let mut last_failure = None;
         for host in hosts {
             last_host::check_not_drained(host)?;
-            let Some(grant) = reserver.request_grant(round.client, host, self.console) else { continue };
+            let Some(grant) = reserver.request_reservation(round.client, host, self.console) else { continue };
             match self.connect_first_reachable(&[host]) {
                 Ok(connection) => {
                     reserver.cancel(round.client, |id| id != host.id);
@@ -215,7 +222,7 @@ impl<'a> Launcher<'a> {
             }
         }
         let failure = last_failure.filter(|_| !reserver.may_be_granted_later());
-        round.is_outage = failure.is_some();
+        round.is_daemon_outage = failure.is_some();
         Err(failure.unwrap_or_else(|| reserver.refusal_error(round.table)))
     }
 
@@ -223,19 +230,19 @@ impl<'a> Launcher<'a> {
     fn connect_many(
         &mut self,
         count: usize,
-        reserver: &mut Reserver,
-        round: &mut Round<'_>,
+        reserver: &mut ReservationRequester,
+        round: &mut SelectionRound<'_>,
     ) -> Result<Vec<Connection>, Failure> {
-        self.query.check_all_hosts(&round.ranking, round.table, count)?;
+        self.query.require_requested_host_count(&round.ranking, round.table, count)?;
         let mut probed = BTreeMap::new();
         loop {
             let result = self.exclusions.filter(&mut round.ranking.eligible, |ranked| ranked.host.id, count);
             if let Err(exclusion) = result {
-                reserver.step_back(round.client, |_| true);
+                reserver.release_keeping_queue_position(round.client, |_| true);
                 return Err(fail_round(round, exclusion));
             }
             let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
-            if reserver.needs_grant() {
+            if reserver.needs_reservation() {
                 grants.extend(reserver.reserve_all(round, |reserved| reserved.len() == count, self.console)?);
                 hosts.retain(|host| grants.contains_key(&host.id));
             }
@@ -258,15 +265,15 @@ impl<'a> Launcher<'a> {
         &mut self,
         hosts: &[&HostView],
         failure: &Failure,
-        reserver: &mut Reserver,
+        reserver: &mut ReservationRequester,
         client: &mut Client,
     ) -> Result<(), Failure> {
         if failure.message == demo::NO_SSH_MESSAGE {
             return Err(failure.clone());
         }
         for host in hosts {
-            reserver.step_back(client, |id| id == host.id);
-            self.exclusions.postpone(host.id, failure.clone());
+            reserver.release_keeping_queue_position(client, |id| id == host.id);
+            self.exclusions.exclude_temporarily(host.id, failure.clone());
         }
         Ok(())
     }
@@ -274,9 +281,9 @@ impl<'a> Launcher<'a> {
     /// Probes the hosts in order and hands the first successful connection to ssh.
     fn connect_first_reachable(&self, candidates: &[&HostView]) -> Result<Connection, Failure> {
         if !self.should_probe {
-            return Ok(self.build_connection(candidates[0], Route::unprobed(&self.login, candidates[0])));
+            return Ok(self.build_connection(candidates[0], Route::without_probing(&self.login, candidates[0])));
         }
-        let (handover, console) = (Handover::prepare(), self.console);
+        let (handover, console) = (SocketHandover::prepare(), self.console);
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let target = |index: usize| {
             let mut route = Route::resolve(&self.login, candidates[index]);
@@ -329,8 +336,8 @@ impl<'a> Launcher<'a> {
     }
 }
 
-fn fail_round(round: &mut Round<'_>, exclusion: &Exclusion) -> Failure {
-    round.is_outage = exclusion.is_temporary();
+fn fail_round(round: &mut SelectionRound<'_>, exclusion: &Exclusion) -> Failure {
+    round.is_daemon_outage = exclusion.is_temporary();
     exclusion.failure.clone()
 }
 

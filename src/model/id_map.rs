@@ -14,7 +14,7 @@ pub(crate) struct IdMap<V> {
     /// Each id and its slot number, sorted by id.
     index: Vec<(NodeId, u32)>,
     slots: Vec<Option<V>>,
-    vacant: Vec<u32>,
+    vacant_slots: Vec<u32>,
 }
 
 impl<V> IdMap<V> {
@@ -42,7 +42,7 @@ impl<V> IdMap<V> {
 
     pub fn remove(&mut self, id: NodeId) -> Option<V> {
         let (_, slot) = self.index.remove(self.search(id).ok()?);
-        self.vacant.push(slot);
+        self.vacant_slots.push(slot);
         self.slots[slot as usize].take()
     }
 
@@ -65,7 +65,7 @@ impl<V> IdMap<V> {
     /// Returns the slot of `id`. If the slot is new, the caller must fill it.
     fn slot(&mut self, id: NodeId) -> &mut Option<V> {
         let position = self.search(id).unwrap_or_else(|position| {
-            let slot = self.vacant.pop().unwrap_or_else(|| self.add_slot());
+            let slot = self.vacant_slots.pop().unwrap_or_else(|| self.add_slot());
             self.index.insert(position, (id, slot));
             position
         });
@@ -102,7 +102,7 @@ impl<V> IdMap<V> {
 
 impl<V> Default for IdMap<V> {
     fn default() -> Self {
-        Self { index: Vec::new(), slots: Vec::new(), vacant: Vec::new() }
+        Self { index: Vec::new(), slots: Vec::new(), vacant_slots: Vec::new() }
     }
 }
 
@@ -124,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn matches_btree_map_and_reuses_slots(
+        fn id_map_behaves_like_btree_map_and_reuses_slots(
             changes in prop::collection::vec((id(), any::<Option<u8>>(), id()), 0..300),
         ) {
             let (mut map, mut model, mut peak_len) = (IdMap::default(), BTreeMap::new(), 0);

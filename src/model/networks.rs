@@ -21,7 +21,7 @@ const LINK_LOCAL: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
 const LINK_LOCAL_BITS: u8 = 10;
 
 /// The maximum number of characters that an error quotes from an invalid line.
-const QUOTED_MAX: usize = 80;
+const QUOTED_LINE_LEN_MAX: usize = 80;
 
 /// An invalid line in `valid_ips.txt`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,7 +53,7 @@ impl NetworkList {
     /// Parses an address, a CIDR block or a PeerMon 1.1 prefix such as `130.58.68`. The caller removes comments and
     /// white space.
     pub fn parse_line(text: &str) -> Result<IpNet, NetworkListError> {
-        let error = || NetworkListError(text.escape_default().take(QUOTED_MAX).collect());
+        let error = || NetworkListError(text.escape_default().take(QUOTED_LINE_LEN_MAX).collect());
         if let Ok(net) = IpNet::from_str(text) {
             return Ok(canonical(net.trunc()));
         }

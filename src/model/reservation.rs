@@ -19,16 +19,16 @@ pub struct GpuProcess {
 }
 
 /// Set in a `NotNow` answer if the obstacle is brief: the host is sampling its GPUs or has just restarted.
-pub const SETTLING: u32 = 1 << 31;
+pub const SETTLING_BIT: u32 = 1 << 31;
 
 /// Set in an unsolicited `NotNow` answer, which tells a waiter to ask again now.
-pub const WAKE_UP: u32 = 1 << 30;
+pub const WAKE_UP_BIT: u32 = 1 << 30;
 
 /// The bits of a `NotNow` answer that count the requests ahead.
-pub const AHEAD_MASK: u32 = WAKE_UP - 1;
+pub const WAITERS_AHEAD_MASK: u32 = WAKE_UP_BIT - 1;
 
 /// The top 19 bits of a structured request number. Older clients choose all 64 bits at random.
-const TAG: u64 = 0x5_A3C7;
+const REQUEST_ID_TAG: u64 = 0x5_A3C7;
 
 /// A structured request number: tag (19 bits), holder flag (1), waiter (32), attempt (12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl RequestId {
     /// Returns `None` for the request number of an older client.
     #[must_use]
     pub fn decode(request: u64) -> Option<Self> {
-        (request >> 45 == TAG).then_some(Self {
+        (request >> 45 == REQUEST_ID_TAG).then_some(Self {
             expects_holder: (request >> 44) & 1 == 1,
             waiter: (request >> 12) as u32,
             attempt: (request & 0xfff) as u16,
@@ -55,7 +55,7 @@ impl RequestId {
     /// Returns the number to send in a claim.
     #[must_use]
     pub fn encode(self) -> u64 {
-        (TAG << 45)
+        (REQUEST_ID_TAG << 45)
             | (u64::from(self.expects_holder) << 44)
             | (u64::from(self.waiter) << 12)
             | u64::from(self.attempt & 0xfff)
@@ -115,7 +115,7 @@ pub enum HoldAnswer {
 
 /// An event to which a client can subscribe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Topic {
+pub enum SubscriptionTopic {
     /// The daemon needs a fresh GPU sample.
     Sample,
     /// A host can now satisfy this waiter.

@@ -8,7 +8,7 @@ use crate::model::Timestamp;
 
 /// A larger jump of the wall clock relative to the boot clock means a resume or a snapshot restore. No time daemon
 /// slews or steps a healthy clock that far.
-const JUMP_THRESHOLD: Duration = Duration::from_secs(10);
+const CLOCK_JUMP_THRESHOLD: Duration = Duration::from_secs(10);
 
 fn read_micros(clock: ClockId) -> i64 {
     let time = clock_gettime(clock).expect("every Linux since 2.6.39 has this clock");
@@ -53,7 +53,7 @@ impl ClockJumpDetector {
     fn update_offset(&mut self, offset_micros: i64) -> bool {
         let change = Duration::from_micros(offset_micros.abs_diff(self.offset_micros));
         self.offset_micros = offset_micros;
-        change > JUMP_THRESHOLD
+        change > CLOCK_JUMP_THRESHOLD
     }
 }
 

@@ -9,7 +9,7 @@ use nix::sys::stat::fstat;
 /// Whether stderr is the stream named by `JOURNAL_STREAM`. The variable alone is not enough, because a shell that
 /// redirects stderr still passes it on.
 #[must_use]
-pub fn is_stderr(journal_stream: Option<&OsStr>) -> bool {
+pub fn is_stderr_journal_stream(journal_stream: Option<&OsStr>) -> bool {
     journal_stream.is_some_and(|stream| identifies_stream(stream, io::stderr()))
 }
 
@@ -44,6 +44,6 @@ mod tests {
         ] {
             assert!(!matches_file(other.clone()), "{other}");
         }
-        assert!(!is_stderr(None));
+        assert!(!is_stderr_journal_stream(None));
     }
 }

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn follows_logind_kill_settings() {
+    fn kill_at_logout_follows_logind_settings() {
         for (kill, exclude, only, expected) in [
             ("b true", "as 1 \"root\"", "as 0", true),
             ("b true", "", "", true),

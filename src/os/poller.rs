@@ -16,9 +16,9 @@ pub enum Poller<'a> {
 
 /// The result of a wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ready {
+pub struct ReadyDescriptors {
     /// One bit per descriptor.
-    input: u64,
+    readable_mask: u64,
     /// Whether any descriptor may have an error pending.
     pub has_errors: bool,
 }
@@ -41,10 +41,10 @@ impl<'a> Poller<'a> {
 
     /// Blocks until a descriptor is ready or the time is up. After a signal or a temporary lack of memory, all are
     /// reported as ready.
-    pub fn wait(&mut self, timeout: PollTimeout) -> Ready {
-        let mut ready = Ready::default();
+    pub fn wait(&mut self, timeout: PollTimeout) -> ReadyDescriptors {
+        let mut ready = ReadyDescriptors::default();
         let mut record_event = |index: u64, has_input: bool, has_error: bool| {
-            ready.input |= u64::from(has_input) << index;
+            ready.readable_mask |= u64::from(has_input) << index;
             ready.has_errors |= has_error;
         };
         let result = match self {
@@ -61,15 +61,15 @@ impl<'a> Poller<'a> {
                 }
             }),
         };
-        result.map_or(Ready { input: u64::MAX, has_errors: true }, |()| ready)
+        result.map_or(ReadyDescriptors { readable_mask: u64::MAX, has_errors: true }, |()| ready)
     }
 }
 
-impl Ready {
+impl ReadyDescriptors {
     /// Whether the descriptor at `index` may have input.
     #[must_use]
     pub fn has_input(self, index: usize) -> bool {
-        self.input >> index & 1 == 1
+        self.readable_mask >> index & 1 == 1
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
             let descriptors = [idle.as_fd(), busy.as_fd()];
             let mut poller = if uses_epoll { Poller::epoll(&descriptors).unwrap() } else { Poller::poll(&descriptors) };
             let timeout = PollTimeout::from(30_000u16);
-            assert_eq!(poller.wait(PollTimeout::ZERO), Ready::default());
+            assert_eq!(poller.wait(PollTimeout::ZERO), ReadyDescriptors::default());
 
             closed.send_to(b"x", busy.local_addr().unwrap()).unwrap();
             let ready = poller.wait(timeout);
@@ -99,7 +99,7 @@ mod tests {
             closed.connect(busy.local_addr().unwrap()).unwrap();
             idle.connect(closed.local_addr().unwrap()).unwrap();
             idle.send(b"x").unwrap();
-            assert_eq!(poller.wait(timeout), Ready { input: 0, has_errors: true });
+            assert_eq!(poller.wait(timeout), ReadyDescriptors { readable_mask: 0, has_errors: true });
         }
     }
 }

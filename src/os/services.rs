@@ -20,10 +20,10 @@ impl ServiceManager {
     /// be in many places.
     #[must_use]
     pub fn for_service(name: &str) -> Option<Self> {
-        Self::for_service_under(Path::new("/"), name)
+        Self::for_service_in_root(Path::new("/"), name)
     }
 
-    fn for_service_under(root: &Path, name: &str) -> Option<Self> {
+    fn for_service_in_root(root: &Path, name: &str) -> Option<Self> {
         let path_exists = |path: &str| root.join(path).exists();
         let has_init_script = path_exists(&format!("etc/init.d/{name}"));
         let has_runit_dir =
@@ -31,7 +31,7 @@ impl ServiceManager {
         match () {
             () if path_exists("run/systemd/system") => Some(Self::Systemd),
             () if path_exists("run/openrc") && has_init_script => Some(Self::OpenRc),
-            () if path_exists("run/runit") && has_runit_dir && has_sv(root) => Some(Self::Runit),
+            () if path_exists("run/runit") && has_runit_dir && has_runit_sv_command(root) => Some(Self::Runit),
             () => has_init_script.then_some(Self::Scripts),
         }
     }
@@ -41,7 +41,7 @@ impl ServiceManager {
         match () {
             () if root.join("run/systemd/system").exists() => Self::Systemd,
             () if root.join("run/openrc").exists() => Self::OpenRc,
-            () if root.join("run/runit").exists() && has_sv(root) => Self::Runit,
+            () if root.join("run/runit").exists() && has_runit_sv_command(root) => Self::Runit,
             () => Self::Scripts,
         }
     }
@@ -59,7 +59,7 @@ impl ServiceManager {
 }
 
 /// Other packages create runit directories even if runit is not installed.
-fn has_sv(root: &Path) -> bool {
+fn has_runit_sv_command(root: &Path) -> bool {
     ["bin/sv", "sbin/sv", "usr/bin/sv", "usr/sbin/sv"].iter().any(|path| root.join(path).exists())
 }
 
@@ -67,11 +67,13 @@ fn has_sv(root: &Path) -> bool {
 /// resemble this one.
 #[must_use]
 pub fn service_command(action: &str, name: &str) -> String {
-    service_command_under(Path::new("/"), action, name)
+    service_command_in_root(Path::new("/"), action, name)
 }
 
-fn service_command_under(root: &Path, action: &str, name: &str) -> String {
-    ServiceManager::for_service_under(root, name).unwrap_or_else(|| ServiceManager::detect(root)).command(action, name)
+fn service_command_in_root(root: &Path, action: &str, name: &str) -> String {
+    ServiceManager::for_service_in_root(root, name)
+        .unwrap_or_else(|| ServiceManager::detect(root))
+        .command(action, name)
 }
 
 #[cfg(test)]
@@ -79,28 +81,31 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(paths: &[&str], expected: Option<&str>) {
+    fn assert_service_command(paths: &[&str], expected: Option<&str>) {
         let root = tempfile::tempdir().unwrap();
         for path in paths {
             std::fs::create_dir_all(root.path().join(path)).unwrap();
         }
-        let command = ServiceManager::for_service_under(root.path(), "peermon")
+        let command = ServiceManager::for_service_in_root(root.path(), "peermon")
             .map(|manager| manager.command("start", "peermon"));
         assert_eq!(command.as_deref(), expected, "{paths:?}");
     }
 
     #[test]
-    fn detects_manager_that_has_the_service() {
-        check(&["run/systemd/system", "etc/init.d/peermon"], Some("systemctl start peermon"));
-        check(&["run/openrc", "etc/init.d/peermon"], Some("rc-service peermon start"));
-        check(&["run/runit", "usr/bin/sv", "etc/sv/peermon"], Some("sv start peermon"));
-        check(&["run/runit", "sbin/sv", "var/service/peermon"], Some("sv start peermon"));
-        check(&["etc/init.d/peermon"], Some("/etc/init.d/peermon start"));
-        check(&["run/runit", "etc/sv/peermon", "etc/init.d/peermon"], Some("/etc/init.d/peermon start"));
-        check(&["run/runit", "usr/bin/sv", "etc/init.d/peermon"], Some("/etc/init.d/peermon start"));
-        check(&["etc/init.d/ssh"], None);
-        check(&["run/openrc", "etc/sv/peermon"], None);
-        check(&[], None);
+    fn service_manager_is_detected_from_service_files() {
+        assert_service_command(&["run/systemd/system", "etc/init.d/peermon"], Some("systemctl start peermon"));
+        assert_service_command(&["run/openrc", "etc/init.d/peermon"], Some("rc-service peermon start"));
+        assert_service_command(&["run/runit", "usr/bin/sv", "etc/sv/peermon"], Some("sv start peermon"));
+        assert_service_command(&["run/runit", "sbin/sv", "var/service/peermon"], Some("sv start peermon"));
+        assert_service_command(&["etc/init.d/peermon"], Some("/etc/init.d/peermon start"));
+        assert_service_command(
+            &["run/runit", "etc/sv/peermon", "etc/init.d/peermon"],
+            Some("/etc/init.d/peermon start"),
+        );
+        assert_service_command(&["run/runit", "usr/bin/sv", "etc/init.d/peermon"], Some("/etc/init.d/peermon start"));
+        assert_service_command(&["etc/init.d/ssh"], None);
+        assert_service_command(&["run/openrc", "etc/sv/peermon"], None);
+        assert_service_command(&[], None);
     }
 
     #[test]
@@ -115,7 +120,7 @@ mod tests {
         ] {
             let root = tempfile::tempdir().unwrap();
             paths.iter().for_each(|path| std::fs::create_dir_all(root.path().join(path)).unwrap());
-            assert_eq!(service_command_under(root.path(), "status", "chrony"), expected, "{paths:?}");
+            assert_eq!(service_command_in_root(root.path(), "status", "chrony"), expected, "{paths:?}");
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use procfs::process::MountInfo;
 use procfs::{FromRead, ProcessCGroups};
 
-use super::machine::{LocalMachine, Slice, to_ascii};
+use super::machine::{LocalMachine, SystemdSlice, to_ascii};
 use super::mounts::{MountTable, MountWatcher};
 use super::source::{CachedFile, ReadContext};
 use crate::model::Timestamp;
@@ -23,7 +23,7 @@ const UNLIMITED_BYTES: u64 = 1 << 62;
 
 /// Resource limits; `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limits {
+pub struct CgroupLimits {
     /// CPUs, rounded up.
     pub cores: Option<u32>,
     /// Memory in KiB.
@@ -32,8 +32,8 @@ pub struct Limits {
     pub memory_available_kib: Option<u64>,
 }
 
-impl Limits {
-    fn tightest(self, other: Self) -> Self {
+impl CgroupLimits {
+    fn min_per_resource(self, other: Self) -> Self {
         fn min_option<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
             match (a, b) {
                 (Some(a), Some(b)) => Some(a.min(b)),
@@ -55,10 +55,10 @@ pub(super) struct Cgroups {
     /// The `mountinfo` of a mock `/proc`.
     mock_mounts: Option<MountWatcher>,
     /// The membership and mounts from which `controllers` was derived.
-    discovered_from: (String, MountTable),
+    last_membership_and_mounts: (String, MountTable),
     controllers: Vec<Controller>,
-    configured: Limits,
-    configured_at: Option<Timestamp>,
+    configured_limits: CgroupLimits,
+    limits_read_at: Option<Timestamp>,
 }
 
 impl Cgroups {
@@ -66,41 +66,41 @@ impl Cgroups {
         Self {
             membership: CachedFile::optional(machine.proc.join("self/cgroup")),
             mock_mounts: (!machine.is_real).then(|| MountWatcher::new(machine.proc.join("self/mountinfo"))),
-            discovered_from: Default::default(),
+            last_membership_and_mounts: Default::default(),
             controllers: Vec::new(),
-            configured: Limits::default(),
-            configured_at: None,
+            configured_limits: CgroupLimits::default(),
+            limits_read_at: None,
         }
     }
 
     /// Whether available memory depends on the usage of a cgroup.
-    pub fn limits_memory(&self) -> bool {
-        self.configured.memory_kib.is_some()
+    pub fn has_memory_limit(&self) -> bool {
+        self.configured_limits.memory_kib.is_some()
     }
 
     /// The tightest of all limits.
-    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Limits {
-        if self.configured_at.is_none_or(|last_read| cx.now.since(last_read) >= LIMITS_REFRESH_PERIOD) {
-            self.discover(machine, cx);
+    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> CgroupLimits {
+        if self.limits_read_at.is_none_or(|last_read| cx.now.since(last_read) >= LIMITS_REFRESH_PERIOD) {
+            self.discover_controllers(machine, cx);
             let limits = self.controllers.iter_mut().map(|controller| controller.read_limit(cx));
-            self.configured = limits.fold(Limits::default(), Limits::tightest);
-            self.configured_at = Some(cx.now);
+            self.configured_limits = limits.fold(CgroupLimits::default(), CgroupLimits::min_per_resource);
+            self.limits_read_at = Some(cx.now);
         }
         let available = self.controllers.iter_mut().filter_map(|controller| controller.available_kib(cx));
-        Limits { memory_available_kib: available.min(), ..self.configured }
+        CgroupLimits { memory_available_kib: available.min(), ..self.configured_limits }
     }
 
     /// Finds the controllers again if this process has moved or the mounts have changed.
-    fn discover(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) {
+    fn discover_controllers(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) {
         let Some(membership) = self.membership.read_text(cx) else { return };
         let mounts = self.mock_mounts.as_mut().map_or_else(|| cx.mounts.clone(), |watch| watch.read(machine, cx));
         let current = (membership, mounts);
-        if current == self.discovered_from {
+        if current == self.last_membership_and_mounts {
             return;
         }
-        self.discovered_from = current;
+        self.last_membership_and_mounts = current;
         self.controllers.clear();
-        let (membership, mounts) = &self.discovered_from;
+        let (membership, mounts) = &self.last_membership_and_mounts;
         let Ok(process_groups) = ProcessCGroups::from_read(membership.as_bytes()) else { return };
         for hierarchy in
             mounts.cgroup_lines().filter_map(|line| Hierarchy::parse(&to_ascii(line.to_vec()), &process_groups))
@@ -162,13 +162,13 @@ impl Hierarchy {
 
     /// The groups whose limits count: the root, `user.slice` (where every login lands), and for a private daemon its
     /// user's slice.
-    fn groups(&self, slice: Slice) -> Vec<PathBuf> {
+    fn groups(&self, slice: SystemdSlice) -> Vec<PathBuf> {
         let mut groups = vec![self.mount_point.clone()];
-        if slice == Slice::Host {
+        if slice == SystemdSlice::Host {
             groups.push(self.mount_point.join("user.slice"));
         }
         let mut parts = self.process_path.split('/').skip(1);
-        if let (Slice::User, Some(user_slice @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
+        if let (SystemdSlice::User, Some(user_slice @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
             let user_slice = self.mount_point.join(user_slice);
             if user.starts_with("user-") && user.ends_with(".slice") {
                 groups.push(user_slice.join(user));
@@ -193,19 +193,19 @@ enum Controller {
         limit: Option<u64>,
         usage: CachedFile,
         stat: CachedFile,
-        caches: &'static [&'static str],
+        cache_stat_keys: &'static [&'static str],
     },
 }
 
 impl Controller {
     fn new(version: CgroupVersion, name: &str, group: &Path) -> Option<Self> {
         let file = |name: &str| CachedFile::optional(group.join(name));
-        let memory = |limits: &[&str], usage: &str, caches: &'static [&'static str]| Self::Memory {
+        let memory = |limits: &[&str], usage: &str, cache_stat_keys: &'static [&'static str]| Self::Memory {
             limits: limits.iter().copied().map(file).collect(),
             limit: None,
             usage: file(usage),
             stat: file("memory.stat"),
-            caches,
+            cache_stat_keys,
         };
         Some(match (version, name) {
             (CgroupVersion::V1, "cpu") => {
@@ -229,7 +229,7 @@ impl Controller {
         })
     }
 
-    fn read_limit(&mut self, cx: &ReadContext<'_>) -> Limits {
+    fn read_limit(&mut self, cx: &ReadContext<'_>) -> CgroupLimits {
         let cores = match self {
             Self::CpuV1 { quota, period } => {
                 quota.read_number(cx).and_then(|quota| quota_to_cores(quota, period.read_number(cx)?))
@@ -245,20 +245,20 @@ impl Controller {
                     .filter_map(|file| file.read_number(cx))
                     .min()
                     .filter(|bytes| *bytes < UNLIMITED_BYTES);
-                return Limits { memory_kib: limit.map(|bytes| bytes >> 10), ..Limits::default() };
+                return CgroupLimits { memory_kib: limit.map(|bytes| bytes >> 10), ..CgroupLimits::default() };
             }
         };
-        Limits { cores, ..Limits::default() }
+        CgroupLimits { cores, ..CgroupLimits::default() }
     }
 
     /// The memory left under this controller's limit, if it has one.
     fn available_kib(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
-        let Self::Memory { limit: Some(limit), usage, stat, caches, .. } = self else { return None };
+        let Self::Memory { limit: Some(limit), usage, stat, cache_stat_keys, .. } = self else { return None };
         let usage = usage.read_number(cx)?;
         let statistics = stat.read_text(cx).unwrap_or_default();
         let cached = statistics
             .lines()
-            .filter_map(|line| caches.iter().find_map(|name| line.strip_prefix(name)))
+            .filter_map(|line| cache_stat_keys.iter().find_map(|name| line.strip_prefix(name)))
             .filter_map(|number| number.trim().parse().ok())
             .fold(0, u64::saturating_add);
         Some(limit.saturating_sub(usage.saturating_sub(cached)) >> 10)
@@ -290,11 +290,17 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::sensors::tests::with_context;
+    use crate::sensors::tests::with_read_context;
 
     /// Checks the limits found in a mock directory tree.
     #[track_caller]
-    fn check_limits(membership: &str, mounts: &[&str], slice: Slice, files: &[(&str, &str)], expected: Limits) {
+    fn assert_limits(
+        membership: &str,
+        mounts: &[&str],
+        slice: SystemdSlice,
+        files: &[(&str, &str)],
+        expected: CgroupLimits,
+    ) {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().to_str().unwrap();
         let write = |name: &str, text: &str| {
@@ -306,17 +312,17 @@ mod tests {
         write("proc/self/mountinfo", &mounts.join("\n").replace("ROOT", root));
         files.iter().for_each(|(name, text)| write(name, text));
         let machine = LocalMachine::new(&dir.path().join("proc"), slice);
-        assert_eq!(with_context(0, |cx| Cgroups::new(&machine).read(&machine, cx)), expected);
+        assert_eq!(with_read_context(0, |cx| Cgroups::new(&machine).read(&machine, cx)), expected);
     }
 
     const CGROUP2_MOUNT: &str = "30 23 0:26 / ROOT/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
 
     #[test]
     fn reads_cgroup_v2_container_limits() {
-        check_limits(
+        assert_limits(
             "0::/\n",
             &["22 1 8:1 / / rw - ext4 /dev/sda1 rw", CGROUP2_MOUNT],
-            Slice::Host,
+            SystemdSlice::Host,
             &[
                 ("cgroup/cpu.max", "150000 100000\n"),
                 ("cgroup/cpuset.cpus.effective", "0-3,8\n"),
@@ -324,38 +330,38 @@ mod tests {
                 ("cgroup/memory.current", "536870912\n"),
                 ("cgroup/memory.stat", "anon 1\ninactive_file 134217728\nactive_file 0\nslab_reclaimable 0\n"),
             ],
-            Limits { cores: Some(2), memory_kib: Some(1 << 20), memory_available_kib: Some(640 << 10) },
+            CgroupLimits { cores: Some(2), memory_kib: Some(1 << 20), memory_available_kib: Some(640 << 10) },
         );
     }
 
     #[test]
     fn reads_cgroup_v1_container_limits() {
         let mount = |name: &str| format!("30 23 0:26 /docker/ab ROOT/{name} ro - cgroup cgroup rw,{name}");
-        check_limits(
+        assert_limits(
             "5:memory:/docker/ab\n4:cpu,cpuacct:/docker/ab\n",
             &[&mount("memory"), &mount("cpu")],
-            Slice::Host,
+            SystemdSlice::Host,
             &[
                 ("cpu/cpu.cfs_quota_us", "400000"),
                 ("cpu/cpu.cfs_period_us", "100000"),
                 ("memory/memory.limit_in_bytes", "2147483648"),
             ],
-            Limits { cores: Some(4), memory_kib: Some(2 << 20), memory_available_kib: None },
+            CgroupLimits { cores: Some(4), memory_kib: Some(2 << 20), memory_available_kib: None },
         );
     }
 
     #[test]
     fn ignores_limits_of_daemon_service() {
-        check_limits(
+        assert_limits(
             "0::/system.slice/peermon.service\n",
             &[CGROUP2_MOUNT],
-            Slice::User,
+            SystemdSlice::User,
             &[
                 ("cgroup/system.slice/memory.max", "1024"),
                 ("cgroup/system.slice/peermon.service/memory.max", "1024"),
                 ("cgroup/system.slice/peermon.service/cpu.max", "1 100000"),
             ],
-            Limits::default(),
+            CgroupLimits::default(),
         );
     }
 
@@ -366,35 +372,47 @@ mod tests {
             ("cgroup/user.slice/user-7.slice/memory.max", "1048576"),
             ("cgroup/user.slice/user-7.slice/user@7.service/memory.max", "1024"),
         ];
-        let expected = Limits { memory_kib: Some(1024), ..Limits::default() };
-        check_limits(membership, &[CGROUP2_MOUNT], Slice::User, &files, expected);
-        check_limits(membership, &[CGROUP2_MOUNT], Slice::Host, &files, Limits::default());
+        let expected = CgroupLimits { memory_kib: Some(1024), ..CgroupLimits::default() };
+        assert_limits(membership, &[CGROUP2_MOUNT], SystemdSlice::User, &files, expected);
+        assert_limits(membership, &[CGROUP2_MOUNT], SystemdSlice::Host, &files, CgroupLimits::default());
     }
 
     #[test]
-    fn login_limits_count_for_the_system_daemon() {
+    fn limits_on_all_logins_apply_to_system_daemon() {
         let files = [
             ("cgroup/user.slice/memory.max", "10240"),
             ("cgroup/user.slice/memory.high", "6144"),
             ("cgroup/user.slice/memory.current", "1024"),
             ("cgroup/user.slice/cpu.max", "400000 100000"),
         ];
-        let expected = Limits { cores: Some(4), memory_kib: Some(6), memory_available_kib: Some(5) };
-        check_limits("0::/system.slice/peermon.service\n", &[CGROUP2_MOUNT], Slice::Host, &files, expected);
+        let expected = CgroupLimits { cores: Some(4), memory_kib: Some(6), memory_available_kib: Some(5) };
+        assert_limits("0::/system.slice/peermon.service\n", &[CGROUP2_MOUNT], SystemdSlice::Host, &files, expected);
     }
 
     #[test]
     fn missing_or_invalid_limit_means_unlimited() {
         let files = [("cgroup/cpu.max", "max 100000\n"), ("cgroup/memory.max", "max\n")];
-        check_limits("0::/\n", &[CGROUP2_MOUNT], Slice::Host, &files, Limits::default());
+        assert_limits("0::/\n", &[CGROUP2_MOUNT], SystemdSlice::Host, &files, CgroupLimits::default());
         let files = [("cgroup/cpu.max", "1 0"), ("cgroup/memory.max", "lots"), ("cgroup/cpuset.cpus.effective", "3-1")];
-        check_limits("0::/\n", &[CGROUP2_MOUNT], Slice::Host, &files, Limits::default());
-        check_limits("nonsense", &[CGROUP2_MOUNT, "more nonsense"], Slice::Host, &files, Limits::default());
+        assert_limits("0::/\n", &[CGROUP2_MOUNT], SystemdSlice::Host, &files, CgroupLimits::default());
+        assert_limits(
+            "nonsense",
+            &[CGROUP2_MOUNT, "more nonsense"],
+            SystemdSlice::Host,
+            &files,
+            CgroupLimits::default(),
+        );
     }
 
     #[test]
     fn ignores_bind_mount_of_unrelated_cgroup() {
         let mount = "30 23 0:26 /machine.slice/x ROOT/cgroup rw - cgroup2 cgroup2 rw";
-        check_limits("0::/\n", &[mount], Slice::Host, &[("cgroup/memory.max", "1024")], Limits::default());
+        assert_limits(
+            "0::/\n",
+            &[mount],
+            SystemdSlice::Host,
+            &[("cgroup/memory.max", "1024")],
+            CgroupLimits::default(),
+        );
     }
 }

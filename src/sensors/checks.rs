@@ -18,10 +18,10 @@ use crate::os::process::tool;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A file system with a smaller percentage free counts as full.
-const FREE_PERCENT_MIN: u64 = 2;
+const FREE_DISK_PERCENT_MIN: u64 = 2;
 
 /// The memory pressure (PSI `full`, in percent) at which a host counts as thrashing.
-const THRASHING_PERCENT: f64 = 20.0;
+const THRASHING_STALL_PERCENT: f64 = 20.0;
 
 /// A built-in health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,14 +158,14 @@ fn check_read_only_root(mountinfo: &str) -> CheckOutcome {
 fn check_disk_space(path: &Path) -> CheckOutcome {
     let stats = stat_file_system(path)?;
     let (free, total) = (stats.blocks_available(), stats.blocks());
-    Ok((free * 100 < total * FREE_PERCENT_MIN).then(|| format!("{} is full", path.display())))
+    Ok((free * 100 < total * FREE_DISK_PERCENT_MIN).then(|| format!("{} is full", path.display())))
 }
 
 fn check_thrashing(pressure: &str) -> CheckOutcome {
     let stall_percent =
         pressure.lines().find_map(|line| line.strip_prefix("full avg10=")?.split(' ').next()?.parse::<f64>().ok());
     let stall_percent = stall_percent.ok_or("the kernel does not report memory pressure")?;
-    Ok((stall_percent >= THRASHING_PERCENT)
+    Ok((stall_percent >= THRASHING_STALL_PERCENT)
         .then(|| format!("all tasks stalled on memory {stall_percent:.0} % of the time")))
 }
 
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readonly_follows_the_superblock() {
+    fn read_only_check_uses_superblock_mount_options() {
         let check = |options: &str| {
             let other_mounts = "1 1 0:2 / / rw - rootfs rootfs rw\n30 22 7:0 / /snap/a ro - squashfs /dev/loop0 ro";
             check_read_only_root(&format!("{other_mounts}\n22 1 8:1 / / ro,nosuid - ext4 /dev/sda1 {options}\n"))

@@ -11,7 +11,7 @@ use crate::model::Timestamp;
 const THROTTLE_HOLD_TIME: Duration = Duration::from_secs(300);
 
 /// The files that signal a pending reboot on Debian and Ubuntu, and on openSUSE.
-const REBOOT_FILES: [&str; 2] = ["reboot-required", "reboot-needed"];
+const REBOOT_REQUIRED_FILES: [&str; 2] = ["reboot-required", "reboot-needed"];
 
 /// The programs that create the first of those files. Without them, its absence means nothing.
 const REBOOT_NOTIFIERS: [&str; 2] = ["update-notifier", "unattended-upgrades"];
@@ -29,7 +29,7 @@ pub struct HostCondition {
 
 impl HostCondition {
     pub(super) fn read(machine: &LocalMachine) -> Self {
-        let has_reboot_file = REBOOT_FILES.iter().any(|file| machine.run.join(file).exists());
+        let has_reboot_file = REBOOT_REQUIRED_FILES.iter().any(|file| machine.run.join(file).exists());
         let has_notifier = || REBOOT_NOTIFIERS.iter().any(|notifier| machine.share.join(notifier).exists());
         let needs_reboot = if has_reboot_file { Some(true) } else { has_notifier().then_some(false) };
         // All CPUs of a package have the same counter. Only Intel CPUs have one.
@@ -42,12 +42,12 @@ impl HostCondition {
 
 /// Whether the machine was throttled recently.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ThrottleTracker {
+pub(super) struct ThermalThrottleTracker {
     count: Option<u64>,
     last_increase: Option<Timestamp>,
 }
 
-impl ThrottleTracker {
+impl ThermalThrottleTracker {
     pub fn record(&mut self, now: Timestamp, count: Option<u64>) {
         if self.count.zip(count).is_some_and(|(previous, count)| count > previous) {
             self.last_increase = Some(now);
@@ -65,11 +65,11 @@ impl ThrottleTracker {
 mod tests {
     use std::path::Path;
 
-    use super::super::machine::Slice;
+    use super::super::machine::SystemdSlice;
     use super::*;
 
     fn read_condition(root: &Path) -> HostCondition {
-        HostCondition::read(&LocalMachine::new(root, Slice::Host))
+        HostCondition::read(&LocalMachine::new(root, SystemdSlice::Host))
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn throttled_state_lasts_five_minutes() {
-        let (now, mut tracker) = (Timestamp::from_micros(9), ThrottleTracker::default());
+        let (now, mut tracker) = (Timestamp::from_micros(9), ThermalThrottleTracker::default());
         assert_eq!(tracker.is_throttled(now), None);
         tracker.record(now, Some(7));
         assert_eq!(tracker.is_throttled(now), Some(false), "the first count may be from old events");

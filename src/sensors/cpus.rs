@@ -7,68 +7,70 @@ use std::{fs, io};
 
 use super::cgroup::{count_processors, processor_ranges};
 use super::machine::{LocalMachine, try_read};
-use super::source::{Backing, CachedFile, FileVersion, Memo, ReadContext};
+use super::source::{CachedFile, FileBackingKind, FileVersion, ReadContext, SingleEntryCache};
 
 /// The CPU directory, relative to `/sys`.
 pub(super) const CPU_DIRECTORY: &str = "devices/system/cpu";
 
 /// The files that list the online and the allowed CPUs, in the form `0-3,7`.
 #[derive(Debug)]
-struct CpuLists {
+struct CpuListFiles {
     online: CachedFile,
-    statuses: [CachedFile; 2],
+    process_status_files: [CachedFile; 2],
 }
 
-impl CpuLists {
+impl CpuListFiles {
     fn new(machine: &LocalMachine) -> Self {
         Self {
             online: CachedFile::optional(machine.sys.join(CPU_DIRECTORY).join("online")),
-            statuses: ["1/status", "self/status"].map(|file| CachedFile::optional(machine.proc.join(file))),
+            process_status_files: ["1/status", "self/status"].map(|file| CachedFile::optional(machine.proc.join(file))),
         }
     }
 
     /// The CPU affinity of init. If `ProtectProc` or `hidepid` hides init, the daemon's own affinity stands in for it,
     /// because it is inherited.
     fn allowed(&mut self, cx: &ReadContext<'_>) -> Option<String> {
-        let status = self.statuses.iter_mut().find_map(|status| status.read_text(cx))?;
+        let status = self.process_status_files.iter_mut().find_map(|status| status.read_text(cx))?;
         status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).map(str::to_owned)
     }
 }
 
 /// Changes whenever the number of CPUs in `cpuinfo` does.
 #[derive(Debug, PartialEq)]
-enum CpuinfoVersion {
+enum CpuinfoCacheKey {
     Online(String),
     Stored(FileVersion),
 }
 
 /// Counts the CPUs that init of this machine or container may use.
 #[derive(Debug)]
-pub(super) struct LogicalCpus {
-    lists: CpuLists,
+pub(super) struct LogicalCpuCounter {
+    lists: CpuListFiles,
     pub cpuinfo: CachedFile,
     stat: CachedFile,
-    cpu_count: Memo<CpuinfoVersion, u32>,
+    cpu_count: SingleEntryCache<CpuinfoCacheKey, u32>,
 }
 
-impl LogicalCpus {
+impl LogicalCpuCounter {
     pub fn new(machine: &LocalMachine) -> Self {
         let [cpuinfo, stat] = ["cpuinfo", "stat"].map(|file| CachedFile::required(machine.proc.join(file)));
-        Self { lists: CpuLists::new(machine), cpuinfo, stat, cpu_count: Memo::default() }
+        Self { lists: CpuListFiles::new(machine), cpuinfo, stat, cpu_count: SingleEntryCache::default() }
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u32> {
         let version = match self.cpuinfo.backing() {
-            Some(Backing::Kernel) | None => self.lists.online.read_text(cx).map(CpuinfoVersion::Online),
-            Some(Backing::Regular) => FileVersion::read(self.cpuinfo.path()).ok().flatten().map(CpuinfoVersion::Stored),
-            Some(Backing::Fuse) => None,
+            Some(FileBackingKind::Kernel) | None => self.lists.online.read_text(cx).map(CpuinfoCacheKey::Online),
+            Some(FileBackingKind::Regular) => {
+                FileVersion::read(self.cpuinfo.path()).ok().flatten().map(CpuinfoCacheKey::Stored)
+            }
+            Some(FileBackingKind::Fuse) => None,
         };
         let count = |file: &mut CachedFile, is_cpu: fn(&[u8]) -> bool| {
             file.fold_lines(cx, |count: &mut u32, line| *count += u32::from(is_cpu(line))).filter(|count| *count > 0)
         };
         let cpu_count = self
             .cpu_count
-            .get(version, || count(&mut self.cpuinfo, |line| line.starts_with(b"processor")))
+            .get_or_compute(version, || count(&mut self.cpuinfo, |line| line.starts_with(b"processor")))
             // `cpu0 …`, but not the total in `cpu …`.
             .or_else(|| count(&mut self.stat, |line| matches!(line, [b'c', b'p', b'u', b'0'..=b'9', ..])))?;
         let allowed = self.lists.allowed(cx).and_then(|list| count_processors(&list));
@@ -78,21 +80,22 @@ impl LogicalCpus {
 
 /// Counts the cores that have at least one online, allowed hardware thread.
 #[derive(Debug)]
-pub(super) struct PhysicalCores {
-    lists: CpuLists,
-    count: Memo<(String, Option<String>), u32>,
+pub(super) struct PhysicalCoreCounter {
+    lists: CpuListFiles,
+    count: SingleEntryCache<(String, Option<String>), u32>,
 }
 
-impl PhysicalCores {
+impl PhysicalCoreCounter {
     pub fn new(machine: &LocalMachine) -> Self {
-        Self { lists: CpuLists::new(machine), count: Memo::default() }
+        Self { lists: CpuListFiles::new(machine), count: SingleEntryCache::default() }
     }
 
     /// `None` if the topology is not visible.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Option<u32> {
         let allowed = self.lists.allowed(cx);
         let key = self.lists.online.read_text(cx).map(|online| (online, allowed.clone()));
-        let count = self.count.get(key, || count_cores(&machine.sys.join(CPU_DIRECTORY), allowed.as_deref()));
+        let count =
+            self.count.get_or_compute(key, || count_cores(&machine.sys.join(CPU_DIRECTORY), allowed.as_deref()));
         count.filter(|cores| *cores > 0)
     }
 }
@@ -118,15 +121,15 @@ fn count_cores(directory: &Path, allowed: Option<&str>) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sensors::Slice;
-    use crate::sensors::tests::with_context;
+    use crate::sensors::SystemdSlice;
+    use crate::sensors::tests::with_read_context;
 
     #[test]
-    fn counts_hybrid_cpus_within_the_affinity() {
+    fn hybrid_cpu_core_count_respects_affinity() {
         let root = tempfile::tempdir().unwrap();
-        let machine = LocalMachine::new(root.path(), Slice::Host);
-        let (directory, mut cores) = (machine.sys.join(CPU_DIRECTORY), PhysicalCores::new(&machine));
-        let mut count = |minute: u64| with_context(minute * 60, |cx| cores.read(&machine, cx));
+        let machine = LocalMachine::new(root.path(), SystemdSlice::Host);
+        let (directory, mut cores) = (machine.sys.join(CPU_DIRECTORY), PhysicalCoreCounter::new(&machine));
+        let mut count = |minute: u64| with_read_context(minute * 60, |cx| cores.read(&machine, cx));
         assert_eq!(count(0), None);
         for (cpu, siblings) in ["0-1", "0-1", "2-3", "2-3", "4", "5"].into_iter().enumerate() {
             let topology_dir = directory.join(format!("cpu{cpu}/topology"));

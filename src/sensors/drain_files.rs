@@ -39,13 +39,13 @@ impl DrainFile {
 
 #[cfg(test)]
 mod tests {
-    use super::super::machine::Slice;
+    use super::super::machine::SystemdSlice;
     use super::*;
 
     #[test]
     fn nologin_and_drain_files_drain_the_host() {
         let root = tempfile::tempdir().unwrap();
-        let machine = LocalMachine::new(root.path(), Slice::Host);
+        let machine = LocalMachine::new(root.path(), SystemdSlice::Host);
         assert_eq!(DrainFile::find(&machine), None);
         fs::create_dir_all(root.path().join("run")).unwrap();
         fs::create_dir_all(root.path().join("etc/peermon")).unwrap();

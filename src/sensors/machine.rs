@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 pub(super) const FILE_SIZE_MAX: u64 = 4 << 20;
 
 /// Most files fit in one read of this size.
-const INITIAL_CAPACITY: usize = 2048;
+const INITIAL_READ_BUFFER_BYTES: usize = 2048;
 
 /// The systemd slice whose limits apply in addition to the container's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Slice {
+pub enum SystemdSlice {
     /// The limits that all logins share (`user.slice`).
     Host,
     /// The slice of the user who runs a private daemon.
@@ -36,7 +36,7 @@ pub struct LocalMachine {
     pub(super) dev: PathBuf,
     /// `/usr/lib/wsl/lib`, where WSL 2 mounts the libraries of the Windows GPU driver.
     pub(super) wsl_lib: PathBuf,
-    pub(super) slice: Slice,
+    pub(super) slice: SystemdSlice,
     /// Whether these are the real directories rather than mocks.
     pub(super) is_real: bool,
 }
@@ -45,7 +45,7 @@ impl LocalMachine {
     /// The machine whose `/proc` is at `proc`. A mock `/proc` also holds the other directories, as `etc`, `run`,
     /// `sysfs`, `share`, `dev` and `wsl`.
     #[must_use]
-    pub fn new(proc: &Path, slice: Slice) -> Self {
+    pub fn new(proc: &Path, slice: SystemdSlice) -> Self {
         let is_real = proc == Path::new("/proc");
         let dir = |real: &str, name: &str| if is_real { real.into() } else { proc.join(name) };
         Self {
@@ -69,7 +69,7 @@ pub(super) fn read(path: &Path) -> Option<String> {
 
 /// Like [`read`], but returns the error.
 pub(super) fn try_read(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    let mut bytes = Vec::with_capacity(INITIAL_READ_BUFFER_BYTES);
     File::open(path)?.take(FILE_SIZE_MAX).read_to_end(&mut bytes)?;
     bytes.shrink_to_fit();
     Ok(to_ascii(bytes))

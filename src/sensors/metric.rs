@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cgroup::Limits;
+use super::cgroup::CgroupLimits;
 use super::condition::HostCondition;
 use super::cpus::CPU_DIRECTORY;
 use super::drain_files::DrainFile;
@@ -12,7 +12,7 @@ use super::machine::LocalMachine;
 use super::mounts::MountTable;
 use super::procfs::Memory;
 use super::users::LoggedInUsers;
-use crate::facts::{Pressure, TMP};
+use crate::facts::{Pressure, TMP_DIR_NAME};
 
 /// A metric, or a group of metrics with one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub enum MetricValue {
     /// Time since boot.
     Uptime(Option<Duration>),
     /// If `None`, the usable CPUs and memory are unknown.
-    Limits(Option<Limits>),
+    Limits(Option<CgroupLimits>),
     /// `None` if the kernel does not report pressure.
     Pressure(Option<Pressure>),
     /// `None` if the host does not record logins.
@@ -78,7 +78,7 @@ impl Metric {
     pub fn all(machine: &LocalMachine, dirs: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
         let basic = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
         let optional = [Self::Pressure, Self::Users, Self::DrainFile, Self::Condition, Self::Topology];
-        let tmp = machine.is_real.then(|| Self::FreeSpace(TMP.into(), "/tmp".into()));
+        let tmp = machine.is_real.then(|| Self::FreeSpace(TMP_DIR_NAME.into(), "/tmp".into()));
         let dirs = dirs.into_iter().map(|(name, path)| Self::FreeSpace(name, path));
         // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
         basic.into_iter().chain(optional).chain(tmp).chain(dirs).chain([Self::Load]).collect()

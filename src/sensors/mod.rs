@@ -1,6 +1,6 @@
 //! Reads this host's load, memory, free space and logged-in users.
 //!
-//! Each [`Metric`] has its own [`Probe`] and period, because any one read can hang. [`Readings`] combines the results
+//! Each [`Metric`] has its own [`MetricProbe`] and period, because any one read can hang. [`Readings`] combines the results
 //! into [`HostFacts`](crate::facts::HostFacts). An unreadable or invalid value is unknown, never zero
 //! (docs/internals/failures.md).
 #![allow(clippy::disallowed_methods, reason = "I/O layer: reads kernel interfaces")]
@@ -26,8 +26,8 @@ mod tests;
 mod users;
 mod utmp;
 
-pub use machine::{LocalMachine, Slice};
+pub use machine::{LocalMachine, SystemdSlice};
 pub use metric::{Metric, MetricValue};
-pub use probe::Probe;
+pub use probe::MetricProbe;
 pub use reading::{Readings, sample};
-pub use source::{FileBudget, ReadContext};
+pub use source::{OpenFileLimit, ReadContext};

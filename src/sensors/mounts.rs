@@ -7,7 +7,7 @@ use std::sync::Arc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::machine::LocalMachine;
-use super::source::{Backing, CachedFile, FileVersion, Memo, ReadContext};
+use super::source::{CachedFile, FileBackingKind, FileVersion, ReadContext, SingleEntryCache};
 use crate::os::fs::fuse;
 
 /// The lines of `mountinfo` that describe cgroups, or mounts above or below `/proc` and `/sys`. Other mounts, of which
@@ -29,13 +29,13 @@ impl MountTable {
 #[derive(Debug)]
 pub(super) struct MountWatcher {
     file: CachedFile,
-    cache: Memo<FileVersion, MountTable>,
+    cache: SingleEntryCache<FileVersion, MountTable>,
     table: MountTable,
 }
 
 impl MountWatcher {
     pub fn new(mountinfo: PathBuf) -> Self {
-        Self { file: CachedFile::optional(mountinfo), cache: Memo::default(), table: MountTable::default() }
+        Self { file: CachedFile::optional(mountinfo), cache: SingleEntryCache::default(), table: MountTable::default() }
     }
 
     /// The current table, or the previous one if the file cannot be read.
@@ -46,14 +46,16 @@ impl MountWatcher {
             .open_file()
             .is_some_and(|file| poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLPRI)], PollTimeout::ZERO) == Ok(0));
         if !is_current {
-            let is_stored = self.file.backing() == Some(Backing::Regular);
-            let stamp = is_stored.then(|| FileVersion::read(self.file.path()).ok()?).flatten();
+            let is_regular_file = self.file.backing() == Some(FileBackingKind::Regular);
+            let file_version = is_regular_file.then(|| FileVersion::read(self.file.path()).ok()?).flatten();
             let keep_relevant = |lines: &mut Vec<u8>, line: &[u8]| {
-                if is_relevant(line, machine) {
+                if is_relevant_mount(line, machine) {
                     lines.extend_from_slice(line);
                 }
             };
-            let table = self.cache.get(stamp, || self.file.fold_lines(cx, keep_relevant).map(Arc::new).map(MountTable));
+            let table = self
+                .cache
+                .get_or_compute(file_version, || self.file.fold_lines(cx, keep_relevant).map(Arc::new).map(MountTable));
             // An equal table keeps its allocation, so that comparing with it stays a pointer comparison.
             if let Some(table) = table.filter(|table| *table != self.table) {
                 self.table = table;
@@ -63,7 +65,7 @@ impl MountWatcher {
     }
 }
 
-fn is_relevant(line: &[u8], machine: &LocalMachine) -> bool {
+fn is_relevant_mount(line: &[u8], machine: &LocalMachine) -> bool {
     let Some(mount_point) = line.split(|byte| *byte == b' ').nth(4).map(fuse::unescape_path) else { return false };
     is_cgroup(line)
         || [&machine.proc, &machine.sys]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::cgroup::Cgroups;
 use super::checks::stat_file_system;
 use super::condition::HostCondition;
-use super::cpus::{LogicalCpus, PhysicalCores};
+use super::cpus::{LogicalCpuCounter, PhysicalCoreCounter};
 use super::drain_files::DrainFile;
 use super::machine::LocalMachine;
 use super::metric::{Metric, MetricValue};
@@ -15,55 +15,55 @@ use super::mounts::{MountTable, MountWatcher};
 use super::pressure::PressureFiles;
 use super::procfs::{self, MemoryFiles};
 use super::run_queue;
-use super::source::{Backing, CachedFile, ReadContext};
-use super::users::Sessions;
+use super::source::{CachedFile, FileBackingKind, ReadContext};
+use super::users::LoginSessionReader;
 
 /// For state that changes within seconds. The longer periods are multiples of this one, so they share its wake-ups.
-const SHORT_PERIOD: Duration = Duration::from_secs(5);
+const SHORT_SAMPLE_PERIOD: Duration = Duration::from_secs(5);
 
 /// For settings that an administrator changes: online CPUs and cgroup limits.
-const MEDIUM_PERIOD: Duration = Duration::from_secs(10);
+const MEDIUM_SAMPLE_PERIOD: Duration = Duration::from_secs(10);
 
 /// For state that changes slowly or is host metadata, where an update costs each peer as much as ten reports.
-const LONG_PERIOD: Duration = Duration::from_secs(60);
+const LONG_SAMPLE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The reader of one [`Metric`].
 #[derive(Debug)]
-pub struct Probe {
+pub struct MetricProbe {
     metric: Metric,
     /// The mounts for which `reader` is valid.
     mounts: MountTable,
-    reader: Reader,
+    reader: MetricReader,
 }
 
 #[derive(Debug)]
-enum Reader {
+enum MetricReader {
     Mounts(MountWatcher),
     Load(CachedFile),
     Memory(MemoryFiles),
-    Cores(Box<LogicalCpus>),
-    Topology(Box<PhysicalCores>),
+    Cores(Box<LogicalCpuCounter>),
+    Topology(Box<PhysicalCoreCounter>),
     Uptime(CachedFile),
     Limits(Box<Cgroups>),
     Pressure(Box<PressureFiles>),
-    Users(Sessions),
+    Users(LoginSessionReader),
     Condition,
     DrainFile,
     FreeSpace(Arc<str>, PathBuf),
 }
 
-impl Reader {
+impl MetricReader {
     fn new(metric: &Metric, machine: &LocalMachine) -> Self {
         match metric {
             Metric::Mounts => Self::Mounts(MountWatcher::new(metric.path(machine))),
             Metric::Load => Self::Load(CachedFile::required(metric.path(machine))),
             Metric::Memory => Self::Memory(MemoryFiles::new(&machine.proc)),
-            Metric::Cores => Self::Cores(Box::new(LogicalCpus::new(machine))),
-            Metric::Topology => Self::Topology(Box::new(PhysicalCores::new(machine))),
+            Metric::Cores => Self::Cores(Box::new(LogicalCpuCounter::new(machine))),
+            Metric::Topology => Self::Topology(Box::new(PhysicalCoreCounter::new(machine))),
             Metric::Uptime => Self::Uptime(CachedFile::required(metric.path(machine))),
             Metric::Limits => Self::Limits(Box::new(Cgroups::new(machine))),
             Metric::Pressure => Self::Pressure(Box::new(PressureFiles::new(&machine.proc))),
-            Metric::Users => Self::Users(Sessions::default()),
+            Metric::Users => Self::Users(LoginSessionReader::default()),
             Metric::Condition => Self::Condition,
             Metric::DrainFile => Self::DrainFile,
             Metric::FreeSpace(name, path) => Self::FreeSpace(Arc::clone(name), path.clone()),
@@ -71,11 +71,11 @@ impl Reader {
     }
 }
 
-impl Probe {
+impl MetricProbe {
     /// Opens nothing until the first read.
     #[must_use]
     pub fn new(metric: Metric, machine: &LocalMachine) -> Self {
-        Self { reader: Reader::new(&metric, machine), metric, mounts: MountTable::default() }
+        Self { reader: MetricReader::new(&metric, machine), metric, mounts: MountTable::default() }
     }
 
     /// The metric that is read.
@@ -88,57 +88,59 @@ impl Probe {
     #[must_use]
     pub fn period(&self) -> Duration {
         // Nothing can be assumed about a mock file, and an unreadable one should recover at once.
-        let unless_mock = |file: &CachedFile, period| match file.backing() {
-            Some(Backing::Kernel | Backing::Fuse) => period,
-            Some(Backing::Regular) | None => Duration::ZERO,
+        let period_unless_mock = |file: &CachedFile, period| match file.backing() {
+            Some(FileBackingKind::Kernel | FileBackingKind::Fuse) => period,
+            Some(FileBackingKind::Regular) | None => Duration::ZERO,
         };
         match &self.reader {
-            Reader::Load(_) | Reader::Memory(_) => Duration::ZERO,
-            Reader::Limits(cgroups) if cgroups.limits_memory() => Duration::ZERO,
-            Reader::Limits(_) => MEDIUM_PERIOD,
-            Reader::Cores(cpus) => unless_mock(&cpus.cpuinfo, MEDIUM_PERIOD),
-            Reader::Uptime(file) => unless_mock(file, LONG_PERIOD),
-            Reader::Mounts(_) | Reader::Pressure(_) | Reader::Users(_) | Reader::DrainFile => SHORT_PERIOD,
-            Reader::Condition | Reader::Topology(_) | Reader::FreeSpace(..) => LONG_PERIOD,
+            MetricReader::Load(_) | MetricReader::Memory(_) => Duration::ZERO,
+            MetricReader::Limits(cgroups) if cgroups.has_memory_limit() => Duration::ZERO,
+            MetricReader::Limits(_) => MEDIUM_SAMPLE_PERIOD,
+            MetricReader::Cores(cpus) => period_unless_mock(&cpus.cpuinfo, MEDIUM_SAMPLE_PERIOD),
+            MetricReader::Uptime(file) => period_unless_mock(file, LONG_SAMPLE_PERIOD),
+            MetricReader::Mounts(_) | MetricReader::Pressure(_) | MetricReader::Users(_) | MetricReader::DrainFile => {
+                SHORT_SAMPLE_PERIOD
+            }
+            MetricReader::Condition | MetricReader::Topology(_) | MetricReader::FreeSpace(..) => LONG_SAMPLE_PERIOD,
         }
     }
 
     /// Whether the last read used these mounts.
     #[must_use]
-    pub fn is_valid_for(&self, mounts: &MountTable) -> bool {
+    pub fn is_valid_for_mounts(&self, mounts: &MountTable) -> bool {
         self.metric == Metric::Mounts || self.mounts == *mounts
     }
 
     /// Whether a read only copies kernel counters through open descriptors, and therefore cannot hang.
     #[must_use]
     pub fn is_nonblocking(&self) -> bool {
-        matches!(&self.reader, Reader::Load(file) if file.open_file().is_some())
-            || matches!(&self.reader, Reader::Memory(files) if files.is_nonblocking())
+        matches!(&self.reader, MetricReader::Load(file) if file.open_file().is_some())
+            || matches!(&self.reader, MetricReader::Memory(files) if files.is_nonblocking())
     }
 
     /// Reads the metric.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> MetricValue {
-        if !self.is_valid_for(cx.mounts) {
-            (self.reader, self.mounts) = (Reader::new(&self.metric, machine), cx.mounts.clone());
+        if !self.is_valid_for_mounts(cx.mounts) {
+            (self.reader, self.mounts) = (MetricReader::new(&self.metric, machine), cx.mounts.clone());
         }
         match &mut self.reader {
-            Reader::Mounts(watch) => MetricValue::Mounts(watch.read(machine, cx)),
-            Reader::Load(file) => {
+            MetricReader::Mounts(watch) => MetricValue::Mounts(watch.read(machine, cx)),
+            MetricReader::Load(file) => {
                 let text = file.read_text(cx).unwrap_or_default();
                 MetricValue::Load(procfs::parse_load1(&text), run_queue::parse_runnable(&text))
             }
-            Reader::Memory(files) => MetricValue::Memory(files.read(cx)),
-            Reader::Cores(cpus) => MetricValue::Cores(cpus.read(cx)),
-            Reader::Topology(cores) => MetricValue::Topology(cores.read(machine, cx)),
-            Reader::Uptime(file) => {
+            MetricReader::Memory(files) => MetricValue::Memory(files.read(cx)),
+            MetricReader::Cores(cpus) => MetricValue::Cores(cpus.read(cx)),
+            MetricReader::Topology(cores) => MetricValue::Topology(cores.read(machine, cx)),
+            MetricReader::Uptime(file) => {
                 MetricValue::Uptime(file.read_text(cx).and_then(|text| procfs::parse_uptime(&text)))
             }
-            Reader::Limits(cgroups) => MetricValue::Limits(Some(cgroups.read(machine, cx))),
-            Reader::Pressure(files) => MetricValue::Pressure(files.read(cx)),
-            Reader::Users(sessions) => MetricValue::Users(sessions.read(machine)),
-            Reader::DrainFile => MetricValue::DrainFile(DrainFile::find(machine)),
-            Reader::Condition => MetricValue::Condition(HostCondition::read(machine)),
-            Reader::FreeSpace(name, path) => MetricValue::FreeSpace(Arc::clone(name), free_bytes(path)),
+            MetricReader::Limits(cgroups) => MetricValue::Limits(Some(cgroups.read(machine, cx))),
+            MetricReader::Pressure(files) => MetricValue::Pressure(files.read(cx)),
+            MetricReader::Users(sessions) => MetricValue::Users(sessions.read(machine)),
+            MetricReader::DrainFile => MetricValue::DrainFile(DrainFile::find(machine)),
+            MetricReader::Condition => MetricValue::Condition(HostCondition::read(machine)),
+            MetricReader::FreeSpace(name, path) => MetricValue::FreeSpace(Arc::clone(name), free_bytes(path)),
         }
     }
 }

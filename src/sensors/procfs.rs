@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use procfs::{FromRead, LoadAverage, Uptime};
 
-use super::cgroup::Limits;
+use super::cgroup::CgroupLimits;
 use super::source::{CachedFile, ReadContext};
 
 /// Parses the 1-minute load, in hundredths.
@@ -23,7 +23,7 @@ pub(super) fn parse_uptime(text: &str) -> Option<Duration> {
 }
 
 /// The part of the ZFS cache (ARC) that is released under memory pressure. `MemAvailable` does not include it.
-fn reclaimable_arc_kib(text: &str, total_kib: u64) -> Option<u64> {
+fn reclaimable_zfs_cache_kib(text: &str, total_kib: u64) -> Option<u64> {
     let kib = |name: &str| {
         let line = text.lines().find(|line| line.split_whitespace().next() == Some(name))?;
         Some(line.split_whitespace().nth(2)?.parse::<u64>().ok()? >> 10)
@@ -57,8 +57,10 @@ impl MemoryFiles {
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Memory {
         let memory = self.meminfo.read_text(cx).map(|text| Memory::parse(&text)).unwrap_or_default();
-        let cache =
-            memory.total_kib.and_then(|total| reclaimable_arc_kib(&self.arcstats.read_text(cx)?, total)).unwrap_or(0);
+        let cache = memory
+            .total_kib
+            .and_then(|total| reclaimable_zfs_cache_kib(&self.arcstats.read_text(cx)?, total))
+            .unwrap_or(0);
         Memory { available_kib: memory.available_kib.map(|kib| kib.saturating_add(cache)), ..memory }
     }
 }
@@ -94,7 +96,7 @@ impl Memory {
 }
 
 /// Total and available memory, capped by `limits`.
-pub(super) fn apply_limits(memory: Memory, limits: &Limits) -> (Option<u64>, Option<u64>) {
+pub(super) fn apply_limits(memory: Memory, limits: &CgroupLimits) -> (Option<u64>, Option<u64>) {
     let cap = |a: Option<u64>, b: Option<u64>| a.map(|a| a.min(b.unwrap_or(a)));
     let total = cap(memory.total_kib, limits.memory_kib);
     (total, cap(cap(memory.available_kib, limits.memory_available_kib), total))

@@ -44,7 +44,7 @@ const BACKUP_SUFFIXES: [&str; 10] =
 
 /// The mode bits for writable by others and for executable.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
-const EXECUTABLE: u32 = 0o111;
+const EXECUTABLE_MODE_BITS: u32 = 0o111;
 
 /// A problem with a program or its output.
 #[derive(Debug, thiserror::Error)]
@@ -88,7 +88,7 @@ pub struct ProgramOutput {
     pub errors: Vec<ProgramError>,
 }
 
-fn is_backup(path: &Path) -> bool {
+fn is_backup_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with('#')
         || [".dpkg-", ".ucf-"].iter().any(|part| name.contains(part))
@@ -100,8 +100,8 @@ fn is_backup(path: &Path) -> bool {
 pub fn list(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let is_executable =
-        |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & EXECUTABLE != 0);
-    let mut files: Vec<PathBuf> = paths.filter(is_executable).filter(|path| !is_backup(path)).collect();
+        |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & EXECUTABLE_MODE_BITS != 0);
+    let mut files: Vec<PathBuf> = paths.filter(is_executable).filter(|path| !is_backup_file(path)).collect();
     files.sort_unstable();
     files.truncate(PROGRAMS_MAX);
     files
@@ -154,7 +154,7 @@ impl FactProgram {
     }
 
     /// Runs the program and returns its exit status and output.
-    pub fn run_raw(&self) -> Result<(ExitStatus, String), ProgramError> {
+    pub fn run_without_parsing(&self) -> Result<(ExitStatus, String), ProgramError> {
         self.execute().map(|(status, bytes)| (status, String::from_utf8_lossy(&bytes).into_owned()))
     }
 

@@ -5,18 +5,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cgroup::Limits;
-use super::condition::{HostCondition, ThrottleTracker};
+use super::cgroup::CgroupLimits;
+use super::condition::{HostCondition, ThermalThrottleTracker};
 use super::drain_files::DrainFile;
-use super::machine::{LocalMachine, Slice};
+use super::machine::{LocalMachine, SystemdSlice};
 use super::metric::{Metric, MetricValue};
 use super::mounts::MountTable;
-use super::probe::Probe;
+use super::probe::MetricProbe;
 use super::procfs::{Memory, apply_limits};
 use super::run_queue::RunQueue;
-use super::source::{FileBudget, ReadContext};
+use super::source::{OpenFileLimit, ReadContext};
 use super::users::LoggedInUsers;
-use crate::facts::{DiskSpace, HostFacts, HostFlags, Load, Presence, Pressure, physical_cores, recent_load};
+use crate::facts::{DiskSpace, HostFacts, HostFlags, Load, Pressure, UserPresence, physical_cores, recent_load};
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -31,12 +31,12 @@ pub struct Readings {
     physical_cores: Option<u32>,
     /// The uptime and when it was read.
     uptime: Option<(Duration, Timestamp)>,
-    limits: Option<Limits>,
+    limits: Option<CgroupLimits>,
     pressure: Option<Pressure>,
     users: Option<LoggedInUsers>,
     drain_file: Option<DrainFile>,
     needs_reboot: Option<bool>,
-    throttling: ThrottleTracker,
+    throttling: ThermalThrottleTracker,
     has_gpus: Option<bool>,
     free_space: BTreeMap<Arc<str>, Option<u64>>,
 }
@@ -88,7 +88,7 @@ impl Readings {
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
             Metric::DrainFile | Metric::Mounts => {}
-            Metric::Condition => (self.needs_reboot, self.throttling) = (None, ThrottleTracker::default()),
+            Metric::Condition => (self.needs_reboot, self.throttling) = (None, ThermalThrottleTracker::default()),
             Metric::FreeSpace(name, _) => {
                 self.free_space.insert(Arc::clone(name), None);
             }
@@ -113,13 +113,13 @@ impl Readings {
             uptime_seconds: uptime,
             ..HostFacts::default()
         };
-        self.run_queue.mean(now).into_iter().for_each(|hundredths| recent_load::add_to(&mut facts, hundredths));
-        self.physical_cores.into_iter().for_each(|cores| physical_cores::add_to(&mut facts, cores));
-        self.pressure.into_iter().for_each(|pressure| pressure.add_to(&mut facts));
+        self.run_queue.mean(now).into_iter().for_each(|hundredths| recent_load::add_to_facts(&mut facts, hundredths));
+        self.physical_cores.into_iter().for_each(|cores| physical_cores::add_to_facts(&mut facts, cores));
+        self.pressure.into_iter().for_each(|pressure| pressure.add_to_facts(&mut facts));
         if let Some(users) = &self.users {
             let user_count = u32::try_from(users.names.len()).unwrap_or(u32::MAX);
-            Presence { users: user_count, console: users.is_console_in_use, is_avoided: true }
-                .add_to(&mut facts, &users.names);
+            UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true }
+                .add_to_facts(&mut facts, &users.names);
         }
         let flags = HostFlags {
             reports_pressure: self.pressure.is_some(),
@@ -128,14 +128,14 @@ impl Readings {
             is_throttled: self.throttling.is_throttled(now),
             has_no_gpus: self.has_gpus == Some(false),
         };
-        flags.add_to(&mut facts);
-        self.drain_file.iter().for_each(|drain_file| drain_file.to_drain(uptime).add_to(&mut facts));
+        flags.add_to_facts(&mut facts);
+        self.drain_file.iter().for_each(|drain_file| drain_file.to_drain(uptime).add_to_facts(&mut facts));
         let swap_used = self.memory.swap_used_kib.map(|kib| kib << 10);
         DiskSpace {
             swap_used,
             free: self.free_space.iter().map(|(name, free_space)| (name.as_ref(), *free_space)).collect(),
         }
-        .add_to(&mut facts);
+        .add_to_facts(&mut facts);
         #[cfg(feature = "test-fact")]
         let facts = crate::facts::memory_used::with_memory_used(facts);
         facts
@@ -144,11 +144,11 @@ impl Readings {
 
 /// Takes one sample of the machine whose `/proc` is at `proc`.
 #[must_use]
-pub fn sample(proc: &Path, slice: Slice) -> HostFacts {
+pub fn sample(proc: &Path, slice: SystemdSlice) -> HostFacts {
     let (machine, now, mut readings) = (LocalMachine::new(proc, slice), clock::now(), Readings::default());
     for metric in Metric::all(&machine, []) {
-        let cx = ReadContext { now, mounts: readings.mounts(), budget: &FileBudget::default(), may_block: true };
-        let value = Probe::new(metric, &machine).read(&machine, &cx);
+        let cx = ReadContext { now, mounts: readings.mounts(), budget: &OpenFileLimit::default(), may_block: true };
+        let value = MetricProbe::new(metric, &machine).read(&machine, &cx);
         readings.update(now, value);
     }
     readings.to_facts(now)

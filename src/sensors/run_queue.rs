@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::model::Timestamp;
 
 /// The averaging window, so that a task that runs only briefly does not count as load.
-const WINDOW: Duration = Duration::from_secs(10);
+const AVERAGING_WINDOW: Duration = Duration::from_secs(10);
 
 /// The recent samples.
 #[derive(Clone, Debug, Default)]
@@ -15,7 +15,7 @@ pub(super) struct RunQueue(VecDeque<(Timestamp, u32)>);
 
 impl RunQueue {
     pub fn push(&mut self, now: Timestamp, tasks: u32) {
-        while self.0.front().is_some_and(|(sampled_at, _)| now.since(*sampled_at) > WINDOW) {
+        while self.0.front().is_some_and(|(sampled_at, _)| now.since(*sampled_at) > AVERAGING_WINDOW) {
             self.0.pop_front();
         }
         self.0.push_back((now, tasks));
@@ -26,7 +26,7 @@ impl RunQueue {
         let recent = self
             .0
             .iter()
-            .filter(|(sampled_at, _)| now.since(*sampled_at) <= WINDOW)
+            .filter(|(sampled_at, _)| now.since(*sampled_at) <= AVERAGING_WINDOW)
             .map(|(_, tasks)| u64::from(*tasks));
         let (count, sum) = recent.fold((0, 0), |(count, sum), tasks| (count + 1, sum + tasks));
         (sum * 100 + count / 2).checked_div(count).and_then(|mean| u32::try_from(mean).ok())
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn averages_the_last_ten_seconds() {
+    fn run_queue_mean_covers_last_ten_seconds() {
         let (start, mut queue) = (Timestamp::from_micros(1_000_000), RunQueue::default());
         assert_eq!(queue.mean(start), None);
         for second in 0..20_u64 {
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn runnable_count_excludes_the_reader() {
+    fn runnable_count_excludes_the_sampling_thread() {
         for (text, tasks) in [
             ("0.00 0.01 0.05 1/123 4567\n", Some(0)),
             ("9.00 0.01 0.05 12/123 4567\n", Some(11)),

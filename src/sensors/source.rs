@@ -17,24 +17,24 @@ use crate::os::clock;
 use crate::os::fs::fuse;
 
 /// How long an optional file is assumed to stay missing.
-const RETRY_AFTER: Duration = Duration::from_secs(30);
+const MISSING_FILE_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The kernel fills a page with whole records for each read. Records are short, so a read that returns less than half
 /// of this has reached the end, and no second read is needed to confirm it.
 const CHUNK_SIZE: usize = 4096;
 
 /// File timestamps are coarse, so a file that changed this recently could change again with the same timestamp.
-const SETTLED_SECONDS: u64 = 2;
+const RELIABLE_CTIME_AGE_SECONDS: u64 = 2;
 
 /// Limits the number of files that stay open between samples. The default allows none.
 #[derive(Debug, Default)]
-pub struct FileBudget {
+pub struct OpenFileLimit {
     max: usize,
     /// Each open file holds one clone.
     permits: Arc<()>,
 }
 
-impl FileBudget {
+impl OpenFileLimit {
     /// Allows `max` open files.
     #[must_use]
     pub fn new(max: usize) -> Self {
@@ -54,14 +54,14 @@ pub struct ReadContext<'a> {
     /// The latest mount table.
     pub mounts: &'a MountTable,
     /// How many files may stay open.
-    pub budget: &'a FileBudget,
+    pub budget: &'a OpenFileLimit,
     /// If false, only files that are already open are read.
     pub may_block: bool,
 }
 
 /// What provides a file's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Backing {
+pub(super) enum FileBackingKind {
     /// procfs, sysfs or cgroupfs, where an open descriptor always yields current data.
     Kernel,
     /// A FUSE server such as lxcfs, which may hang.
@@ -75,7 +75,7 @@ pub(super) enum Backing {
 pub(super) struct CachedFile {
     path: PathBuf,
     is_optional: bool,
-    backing: Option<Backing>,
+    backing: Option<FileBackingKind>,
     open_file: Option<(File, Arc<()>)>,
     missing_since: Option<Timestamp>,
 }
@@ -86,7 +86,7 @@ impl CachedFile {
         Self { path, is_optional: false, backing: None, open_file: None, missing_since: None }
     }
 
-    /// A file that many hosts lack. If it is missing, it is tried again after [`RETRY_AFTER`].
+    /// A file that many hosts lack. If it is missing, it is tried again after [`MISSING_FILE_RETRY_DELAY`].
     pub fn optional(path: PathBuf) -> Self {
         Self { is_optional: true, ..Self::required(path) }
     }
@@ -96,7 +96,7 @@ impl CachedFile {
     }
 
     /// `None` unless the last access succeeded.
-    pub fn backing(&self) -> Option<Backing> {
+    pub fn backing(&self) -> Option<FileBackingKind> {
         self.backing
     }
 
@@ -149,7 +149,7 @@ impl CachedFile {
             // The cgroup may have been removed and created again.
             Some(Err(_)) | None => self.open_file = None,
         }
-        if !cx.may_block || self.missing_since.is_some_and(|since| cx.now.since(since) < RETRY_AFTER) {
+        if !cx.may_block || self.missing_since.is_some_and(|since| cx.now.since(since) < MISSING_FILE_RETRY_DELAY) {
             return None;
         }
         let result = self.open_and_read(cx, read);
@@ -161,14 +161,15 @@ impl CachedFile {
     }
 
     fn open_and_read<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> io::Result<T> {
-        let known_backing = self.backing.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(Backing::Fuse));
-        if known_backing == Some(Backing::Fuse) {
-            fuse::trial_read(&self.path);
+        let known_backing =
+            self.backing.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(FileBackingKind::Fuse));
+        if known_backing == Some(FileBackingKind::Fuse) {
+            fuse::wait_for_read_by_child(&self.path);
         }
         let file = File::open(&self.path)?;
         let value = read(&file)?;
         self.backing = known_backing.or_else(|| backing_of(&file));
-        if self.backing == Some(Backing::Kernel) {
+        if self.backing == Some(FileBackingKind::Kernel) {
             // A symbolic link to a kernel file can be replaced like any stored file.
             self.open_file = cx.budget.permit().filter(|_| !self.path.is_symlink()).map(|permit| (file, permit));
         }
@@ -176,13 +177,13 @@ impl CachedFile {
     }
 }
 
-fn backing_of(file: &File) -> Option<Backing> {
+fn backing_of(file: &File) -> Option<FileBackingKind> {
     Some(match fstatfs(file).ok()?.filesystem_type() {
         statfs::PROC_SUPER_MAGIC | statfs::SYSFS_MAGIC | statfs::CGROUP_SUPER_MAGIC | statfs::CGROUP2_SUPER_MAGIC => {
-            Backing::Kernel
+            FileBackingKind::Kernel
         }
-        statfs::FUSE_SUPER_MAGIC => Backing::Fuse,
-        _ => Backing::Regular,
+        statfs::FUSE_SUPER_MAGIC => FileBackingKind::Fuse,
+        _ => FileBackingKind::Regular,
     })
 }
 
@@ -199,23 +200,23 @@ impl FileVersion {
         let file = fs::metadata(path)?;
         let age = clock::wall_seconds().abs_diff(u64::try_from(file.ctime()).unwrap_or(0));
         let version = Self { inode: (file.dev(), file.ino()), ctime: (file.ctime(), file.ctime_nsec()) };
-        Ok((age >= SETTLED_SECONDS).then_some(version))
+        Ok((age >= RELIABLE_CTIME_AGE_SECONDS).then_some(version))
     }
 }
 
 /// An expensive result that stays valid as long as a cheap key is unchanged.
 #[derive(Debug)]
-pub(super) struct Memo<K, V>(Option<(K, V)>);
+pub(super) struct SingleEntryCache<K, V>(Option<(K, V)>);
 
-impl<K, V> Default for Memo<K, V> {
+impl<K, V> Default for SingleEntryCache<K, V> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<K: PartialEq, V: Clone> Memo<K, V> {
+impl<K: PartialEq, V: Clone> SingleEntryCache<K, V> {
     /// Calls `compute` unless it last succeeded with the same key. Without a key, nothing is cached.
-    pub fn get(&mut self, key: Option<K>, compute: impl FnOnce() -> Option<V>) -> Option<V> {
+    pub fn get_or_compute(&mut self, key: Option<K>, compute: impl FnOnce() -> Option<V>) -> Option<V> {
         let cached = self.0.take().filter(|(cached_key, _)| key.as_ref() == Some(cached_key));
         let value = cached.map(|(_, value)| value).or_else(compute);
         self.0 = key.zip(value.clone());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::cgroup::Limits;
+use super::cgroup::CgroupLimits;
 use super::procfs::Memory;
 use super::*;
 use crate::facts::{HostFacts, Load};
@@ -13,13 +13,13 @@ use crate::model::OptionalFacts;
 use crate::model::Timestamp;
 
 /// Calls `read` with a context for the given second.
-pub(super) fn with_context<T>(second: u64, read: impl FnOnce(&ReadContext<'_>) -> T) -> T {
+pub(super) fn with_read_context<T>(second: u64, read: impl FnOnce(&ReadContext<'_>) -> T) -> T {
     let now = Timestamp::from_micros(1).after(Duration::from_secs(second));
-    read(&ReadContext { now, mounts: &mounts::MountTable::default(), budget: &FileBudget::new(32), may_block: true })
+    read(&ReadContext { now, mounts: &mounts::MountTable::default(), budget: &OpenFileLimit::new(32), may_block: true })
 }
 
 #[track_caller]
-fn check_sample(files: &[(&str, &str)], expected: HostFacts) {
+fn assert_sampled_facts(files: &[(&str, &str)], expected: HostFacts) {
     let root = tempfile::tempdir().unwrap();
     for (name, text) in files {
         let path = root.path().join(name);
@@ -30,7 +30,7 @@ fn check_sample(files: &[(&str, &str)], expected: HostFacts) {
     let sampled = HostFacts {
         report_facts: OptionalFacts::default(),
         metadata_facts: OptionalFacts::default(),
-        ..sample(root.path(), Slice::Host)
+        ..sample(root.path(), SystemdSlice::Host)
     };
     assert_eq!(sampled, expected, "{files:?}");
 }
@@ -58,26 +58,26 @@ fn reads_load_memory_cores_and_uptime() {
         ("cpuinfo", "processor\t: 0\nmodel name\t: x\n\nprocessor\t: 1\n"),
         ("uptime", "12345.67 20000.00\n"),
     ];
-    check_sample(&files, expected);
+    assert_sampled_facts(&files, expected);
 }
 
 #[test]
 fn missing_or_invalid_metric_is_unknown_not_zero() {
-    check_sample(&[], HostFacts::default());
+    assert_sampled_facts(&[], HostFacts::default());
     for invalid in ["", "nan 1 1 1/1 1", "-1 1 1 1/1 1", "\u{e9} 1 1 1/1 1", "1e30 0 0 1/1 1", "1", "\0\0"] {
-        check_sample(&[("loadavg", invalid)], HostFacts::default());
+        assert_sampled_facts(&[("loadavg", invalid)], HostFacts::default());
     }
     for invalid in ["", "MemTotal: x kB", "MemTotal: 5", "MemTotal\u{e9}: 5 kB", "MemTotal: 99999999999999999999 kB"] {
-        check_sample(&[("meminfo", invalid)], HostFacts::default());
+        assert_sampled_facts(&[("meminfo", invalid)], HostFacts::default());
     }
     for too_small in ["MemTotal: 0 kB", "MemTotal: 1023 kB"] {
-        check_sample(&[("meminfo", too_small)], HostFacts::default());
+        assert_sampled_facts(&[("meminfo", too_small)], HostFacts::default());
     }
     for invalid in ["", "nan 1", "-5 1", "1e300 1", "7"] {
-        check_sample(&[("uptime", invalid)], HostFacts::default());
+        assert_sampled_facts(&[("uptime", invalid)], HostFacts::default());
     }
-    check_sample(&[("cpuinfo", "")], HostFacts::default());
-    check_sample(&[("loadavg", "0.00 0.00 0.00 1/100 7\n")], facts_with_load(0));
+    assert_sampled_facts(&[("cpuinfo", "")], HostFacts::default());
+    assert_sampled_facts(&[("loadavg", "0.00 0.00 0.00 1/100 7\n")], facts_with_load(0));
 }
 
 #[test]
@@ -97,7 +97,10 @@ fn estimates_memory_without_mem_available() {
     ];
     for (text, total, available) in rows {
         let load = Load { load1_hundredths: None, memory_available_mib: Some(available) };
-        check_sample(&[("meminfo", text)], HostFacts { load, memory_total_mib: Some(total), ..HostFacts::default() });
+        assert_sampled_facts(
+            &[("meminfo", text)],
+            HostFacts { load, memory_total_mib: Some(total), ..HostFacts::default() },
+        );
     }
 }
 
@@ -114,7 +117,7 @@ fn memory_and_cores_are_unknown_until_limits_are_read() {
     let mut readings = Readings::default();
     values.into_iter().for_each(|value| readings.update(now, value));
     assert_eq!(readings.to_facts(now), HostFacts { uptime_seconds: Some(9), ..facts_with_load(7) });
-    readings.update(now, MetricValue::Limits(Some(Limits::default())));
+    readings.update(now, MetricValue::Limits(Some(CgroupLimits::default())));
     assert_eq!((readings.to_facts(now).cores, readings.to_facts(now).memory_total_mib), (Some(64), Some(1_024)));
     readings.mark_unknown(&Metric::Load);
     assert_eq!(readings.to_facts(now).load.load1_hundredths, None);
@@ -122,22 +125,25 @@ fn memory_and_cores_are_unknown_until_limits_are_read() {
 
 #[test]
 fn core_count_falls_back_to_stat_and_respects_affinity() {
-    check_sample(&[("stat", "cpu 1 2\ncpu0 1\ncpu1 1\ncpu2 1\nintr 5\n")], facts_with_cores(3));
+    assert_sampled_facts(&[("stat", "cpu 1 2\ncpu0 1\ncpu1 1\ncpu2 1\nintr 5\n")], facts_with_cores(3));
     let two_cpus = "processor : 0\nprocessor : 1\n";
-    check_sample(&[("cpuinfo", two_cpus), ("1/status", "Name:\tinit\nCpus_allowed_list:\t1\n")], facts_with_cores(1));
-    check_sample(&[("cpuinfo", two_cpus), ("1/status", "Cpus_allowed_list:\tx\n")], facts_with_cores(2));
+    assert_sampled_facts(
+        &[("cpuinfo", two_cpus), ("1/status", "Name:\tinit\nCpus_allowed_list:\t1\n")],
+        facts_with_cores(1),
+    );
+    assert_sampled_facts(&[("cpuinfo", two_cpus), ("1/status", "Cpus_allowed_list:\tx\n")], facts_with_cores(2));
 }
 
 #[test]
-fn own_affinity_counts_only_if_init_is_hidden() {
+fn daemon_affinity_is_used_only_if_pid_1_is_hidden() {
     let (two_cpus, self_status) =
         (("cpuinfo", "processor : 0\nprocessor : 1\n"), ("self/status", "Cpus_allowed_list:\t1\n"));
-    check_sample(&[two_cpus, self_status], facts_with_cores(1));
-    check_sample(&[two_cpus, self_status, ("1/status", "Cpus_allowed_list:\t0-1\n")], facts_with_cores(2));
+    assert_sampled_facts(&[two_cpus, self_status], facts_with_cores(1));
+    assert_sampled_facts(&[two_cpus, self_status, ("1/status", "Cpus_allowed_list:\t0-1\n")], facts_with_cores(2));
 }
 
 #[test]
-fn reclaimable_zfs_cache_is_available() {
+fn reclaimable_zfs_cache_counts_as_available_memory() {
     let arc =
         format!("c 4 1\nc_min 4 {}\nsize 4 {}\nmemory_all_bytes 4 {}\n", 4_u64 << 30, 100_u64 << 30, 128_u64 << 30);
     // The second host is a container on the first.
@@ -145,7 +151,7 @@ fn reclaimable_zfs_cache_is_available() {
         let meminfo = format!("MemTotal: {} kB\nMemAvailable: {} kB\n", total_gib << 20, 9 << 20);
         let load = Load { load1_hundredths: None, memory_available_mib: Some(available_gib << 10) };
         let expected = HostFacts { load, memory_total_mib: Some(total_gib << 10), ..HostFacts::default() };
-        check_sample(&[("meminfo", &meminfo), ("spl/kstat/zfs/arcstats", &arc)], expected);
+        assert_sampled_facts(&[("meminfo", &meminfo), ("spl/kstat/zfs/arcstats", &arc)], expected);
     }
 }
 
@@ -153,15 +159,15 @@ fn reclaimable_zfs_cache_is_available() {
 struct MockHost {
     root: tempfile::TempDir,
     machine: LocalMachine,
-    probes: Vec<Probe>,
+    probes: Vec<MetricProbe>,
 }
 
 impl MockHost {
     fn new(cpus: usize, mounts: usize) -> Self {
         let root = tempfile::tempdir().unwrap();
-        let machine = LocalMachine::new(root.path(), Slice::Host);
+        let machine = LocalMachine::new(root.path(), SystemdSlice::Host);
         let metrics = Metric::all(&machine, []).into_iter().filter(|metric| *metric != Metric::Mounts);
-        let host = Self { probes: metrics.map(|metric| Probe::new(metric, &machine)).collect(), root, machine };
+        let host = Self { probes: metrics.map(|metric| MetricProbe::new(metric, &machine)).collect(), root, machine };
         host.write("cpuinfo", &"processor : 0\nflags : fpu vme de pse\n\n".repeat(cpus));
         host.write("meminfo", "MemTotal: 8388608 kB\nMemAvailable: 4194304 kB\n");
         host.write("self/cgroup", "0::/\n");
@@ -187,7 +193,7 @@ impl MockHost {
     }
 
     fn sample(&mut self, second: u64) -> HostFacts {
-        with_context(second, |cx| {
+        with_read_context(second, |cx| {
             let mut readings = Readings::default();
             self.probes.iter_mut().for_each(|probe| readings.update(cx.now, probe.read(&self.machine, cx)));
             readings.to_facts(cx.now)
@@ -196,7 +202,7 @@ impl MockHost {
 }
 
 #[test]
-fn read_count_is_constant_and_caches_refresh() {
+fn read_calls_are_independent_of_cpu_and_mount_count() {
     // `None` if the kernel has no I/O accounting.
     let read_syscalls = || -> Option<u64> {
         let counters = machine::read("/proc/thread-self/io".as_ref())?;
@@ -221,11 +227,11 @@ fn read_count_is_constant_and_caches_refresh() {
     host.write("run/systemd/sessions/0", "USER=bob\n");
     let changed = host.sample(25);
     assert_eq!((changed.cores, changed.memory_total_mib), (Some(1), Some(1024)));
-    assert_eq!(changed, sample(host.root.path(), Slice::Host));
+    assert_eq!(changed, sample(host.root.path(), SystemdSlice::Host));
 }
 
 #[test]
-fn limits_appear_change_and_disappear() {
+fn added_changed_and_removed_cgroup_limits_are_detected() {
     let mut host = MockHost::new(8, 0);
     assert_eq!(host.sample(0).cores, Some(8));
     host.write("cgroup/user.slice/cpu.max", "400000 100000\n");
@@ -243,11 +249,11 @@ fn limits_appear_change_and_disappear() {
 }
 
 #[test]
-fn open_files_stay_within_the_budget() {
-    let budget = FileBudget::new(1);
+fn open_file_count_stays_within_limit() {
+    let budget = OpenFileLimit::new(1);
     let open = || {
         let mut file = source::CachedFile::required("/proc/version".into());
-        let text = with_context(0, |cx| file.read_text(&ReadContext { budget: &budget, ..*cx }));
+        let text = with_read_context(0, |cx| file.read_text(&ReadContext { budget: &budget, ..*cx }));
         assert_eq!(text, machine::read(file.path()));
         file
     };
@@ -273,6 +279,6 @@ proptest! {
         for name in ["loadavg", "meminfo", "cpuinfo", "stat", "uptime", "1/status", "self/cgroup", "self/mountinfo"] {
             fs::write(root.path().join(name), &bytes).unwrap();
         }
-        let _ = sample(root.path(), Slice::User);
+        let _ = sample(root.path(), SystemdSlice::User);
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::machine::{LocalMachine, try_read};
-use super::source::{FileVersion, Memo};
+use super::source::{FileVersion, SingleEntryCache};
 use super::utmp;
 
 /// The most sessions that are read; more than a campus login host has.
@@ -34,18 +34,19 @@ pub(super) struct Login {
 
 /// Reads the sessions again only after a change, because a login host has hundreds.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Memo<FileVersion, LoggedInUsers>);
+pub(super) struct LoginSessionReader(SingleEntryCache<FileVersion, LoggedInUsers>);
 
-impl Sessions {
+impl LoginSessionReader {
     /// `None` if the host does not record logins.
     pub fn read(&mut self, machine: &LocalMachine) -> Option<LoggedInUsers> {
         let dir = machine.run.join("systemd/sessions");
         // logind replaces a session's file on every change, which updates the directory's timestamp.
         if let Ok(stamp) = FileVersion::read(&dir) {
-            return self.0.get(stamp, || read_sessions(&dir).map(LoggedInUsers::from_logins));
+            return self.0.get_or_compute(stamp, || read_sessions(&dir).map(LoggedInUsers::from_logins));
         }
         let utmp = machine.run.join("utmp");
-        self.0.get(FileVersion::read(&utmp).ok()?, || utmp::read_logins(&utmp).map(LoggedInUsers::from_logins))
+        self.0
+            .get_or_compute(FileVersion::read(&utmp).ok()?, || utmp::read_logins(&utmp).map(LoggedInUsers::from_logins))
     }
 }
 
@@ -53,7 +54,7 @@ impl LocalMachine {
     /// Whether a user is at the console.
     #[must_use]
     pub fn has_console_user(&self) -> bool {
-        Sessions::default().read(self).is_some_and(|users| users.is_console_in_use)
+        LoginSessionReader::default().read(self).is_some_and(|users| users.is_console_in_use)
     }
 }
 
@@ -105,31 +106,31 @@ fn parse_session(text: &str) -> Option<Login> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::machine::Slice;
+    use super::super::machine::SystemdSlice;
     use super::*;
 
     /// A graphical session on Debian 12 (systemd 252).
-    const DESKTOP: &str = "# This is private data. Do not parse.\nUID=1000\nUSER=ada\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nORIGINAL_TYPE=wayland\nCLASS=user\nSCOPE=session-2.scope\nSEAT=seat0\nTTY=tty2\nTTY_VALIDITY=from-pam\nSERVICE=gdm-password\nVTNR=2\nPOSITION=1\nLEADER=1234\nAUDIT=2\nREALTIME=1\nMONOTONIC=1\n";
+    const DESKTOP_SESSION: &str = "# This is private data. Do not parse.\nUID=1000\nUSER=ada\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nORIGINAL_TYPE=wayland\nCLASS=user\nSCOPE=session-2.scope\nSEAT=seat0\nTTY=tty2\nTTY_VALIDITY=from-pam\nSERVICE=gdm-password\nVTNR=2\nPOSITION=1\nLEADER=1234\nAUDIT=2\nREALTIME=1\nMONOTONIC=1\n";
     /// The greeter, before any login.
-    const GREETER: &str = "UID=117\nUSER=gdm\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nCLASS=greeter\nSEAT=seat0\nVTNR=1\n";
+    const GREETER_SESSION: &str = "UID=117\nUSER=gdm\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nCLASS=greeter\nSEAT=seat0\nVTNR=1\n";
     /// An SSH session on Debian 13 (systemd 257) or Fedora. It has no seat and comes with a manager session.
-    const SSH: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=1\nLEADER_FD_SAVED=1\nTYPE=tty\nORIGINAL_TYPE=tty\nCLASS=user\nTTY=pts/0\nREMOTE_HOST=192.0.2.7\nSERVICE=sshd\n";
-    const MANAGER: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=0\nTYPE=unspecified\nCLASS=manager\nSERVICE=systemd-user\n";
+    const SSH_SESSION: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=1\nLEADER_FD_SAVED=1\nTYPE=tty\nORIGINAL_TYPE=tty\nCLASS=user\nTTY=pts/0\nREMOTE_HOST=192.0.2.7\nSERVICE=sshd\n";
+    const USER_MANAGER_SESSION: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=0\nTYPE=unspecified\nCLASS=manager\nSERVICE=systemd-user\n";
     /// Ubuntu's lock screen is a separate session, which makes the locked one inactive.
     const LOCK_SCREEN: &str = "UID=1000\nUSER=ada\nACTIVE=1\nSTATE=active\nCLASS=lock-screen\nSEAT=seat0\n";
     const LOCKED_DESKTOP: &str = "UID=1000\nUSER=ada\nACTIVE=0\nSTATE=online\nREMOTE=0\nCLASS=user\nSEAT=seat0\n";
-    const CLOSING: &str = "UID=1002\nUSER=eve\nACTIVE=0\nSTATE=closing\nREMOTE=1\nCLASS=user\n";
+    const CLOSING_SESSION: &str = "UID=1002\nUSER=eve\nACTIVE=0\nSTATE=closing\nREMOTE=1\nCLASS=user\n";
 
     #[track_caller]
-    fn check(sessions: &[&str], names: &[&str], is_console_in_use: bool) {
+    fn assert_logged_in_users(sessions: &[&str], names: &[&str], is_console_in_use: bool) {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("run/systemd/sessions");
         fs::create_dir_all(&dir).unwrap();
         for (number, text) in sessions.iter().enumerate() {
             fs::write(dir.join(number.to_string()), text).unwrap();
         }
-        let found = Sessions::default()
-            .read(&LocalMachine::new(root.path(), Slice::Host))
+        let found = LoginSessionReader::default()
+            .read(&LocalMachine::new(root.path(), SystemdSlice::Host))
             .expect("the sessions directory exists");
         assert_eq!(
             (found.names.iter().map(String::as_str).collect::<Vec<_>>(), found.is_console_in_use),
@@ -139,18 +140,18 @@ mod tests {
 
     #[test]
     fn counts_users_once_and_ignores_system_sessions() {
-        check(&[], &[], false);
-        check(&[GREETER], &[], false);
-        check(&[DESKTOP, SSH, MANAGER], &["ada", "bob"], true);
-        check(&[SSH, SSH, MANAGER, CLOSING], &["bob"], false);
-        check(&[LOCK_SCREEN, LOCKED_DESKTOP], &["ada"], false);
+        assert_logged_in_users(&[], &[], false);
+        assert_logged_in_users(&[GREETER_SESSION], &[], false);
+        assert_logged_in_users(&[DESKTOP_SESSION, SSH_SESSION, USER_MANAGER_SESSION], &["ada", "bob"], true);
+        assert_logged_in_users(&[SSH_SESSION, SSH_SESSION, USER_MANAGER_SESSION, CLOSING_SESSION], &["bob"], false);
+        assert_logged_in_users(&[LOCK_SCREEN, LOCKED_DESKTOP], &["ada"], false);
     }
 
     #[test]
     fn tolerates_missing_session_fields() {
-        check(&["USER=ada\nSEAT=seat0\nSTATE=active\n"], &["ada"], true);
-        check(&["UID=1000\n", "UID=1000\nUSER=ada\n"], &["ada"], false);
-        check(&["", "\u{e9}\0=\n", "CLASS=user\nACTIVE=1\n", "UID"], &[], false);
+        assert_logged_in_users(&["USER=ada\nSEAT=seat0\nSTATE=active\n"], &["ada"], true);
+        assert_logged_in_users(&["UID=1000\n", "UID=1000\nUSER=ada\n"], &["ada"], false);
+        assert_logged_in_users(&["", "\u{e9}\0=\n", "CLASS=user\nACTIVE=1\n", "UID"], &[], false);
     }
 
     #[test]
@@ -160,7 +161,7 @@ mod tests {
         fs::create_dir_all(&dir).unwrap();
         nix::unistd::mkfifo(&dir.join("1.ref"), nix::sys::stat::Mode::S_IRUSR).unwrap();
         assert_eq!(
-            Sessions::default().read(&LocalMachine::new(root.path(), Slice::Host)),
+            LoginSessionReader::default().read(&LocalMachine::new(root.path(), SystemdSlice::Host)),
             Some(LoggedInUsers::default())
         );
     }
@@ -168,6 +169,6 @@ mod tests {
     #[test]
     fn users_are_unknown_without_logind_or_utmp() {
         let root = tempfile::tempdir().unwrap();
-        assert_eq!(Sessions::default().read(&LocalMachine::new(root.path(), Slice::Host)), None);
+        assert_eq!(LoginSessionReader::default().read(&LocalMachine::new(root.path(), SystemdSlice::Host)), None);
     }
 }

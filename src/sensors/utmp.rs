@@ -10,7 +10,7 @@ use super::users::Login;
 const ENTRY_SIZE: usize = if cfg!(any(target_arch = "aarch64", target_arch = "s390x")) { 400 } else { 384 };
 
 /// The read limit: ten thousand entries.
-const BYTES_MAX: u64 = 4_000_000;
+const UTMP_FILE_BYTES_MAX: u64 = 4_000_000;
 
 /// `ut_type` of a login.
 const USER_PROCESS: u16 = 7;
@@ -18,7 +18,7 @@ const USER_PROCESS: u16 = 7;
 /// Returns `None` if the file does not exist.
 pub(super) fn read_logins(path: &Path) -> Option<Vec<Login>> {
     let mut bytes = Vec::new();
-    File::open(path).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    File::open(path).ok()?.take(UTMP_FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes.chunks_exact(ENTRY_SIZE).filter_map(parse_login).collect())
 }
 

@@ -3,7 +3,7 @@
 //! A frame is a 4-byte big-endian length followed by the body, `[version, kind, fields…]`. Readers ignore unknown
 //! trailing fields, so later versions can append to any array of fields.
 
-use crate::facts::{AUTHOR_MAX, REASON_MAX};
+use crate::facts::{AUTHOR_LEN_MAX, REASON_CHARS_MAX};
 use crate::model::{
     BlockedOperation, Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, HostView, NodeId,
     OptionalFacts,
@@ -12,17 +12,17 @@ use crate::model::{
 use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
-pub use super::table::{CurrentRow, EncodedRow};
+pub use super::table::{EncodedRow, RowWithCurrentValues};
 use super::{claim, first_release, hold, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::reservation::{GpuProcess, Hold, HoldAnswer, Topic};
+use crate::model::reservation::{GpuProcess, Hold, HoldAnswer, SubscriptionTopic};
 
 /// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;
 
 /// A slight overestimate of the bytes before a table's rows.
-const TABLE_HEADER_CAPACITY: usize = 64;
+const TABLE_HEADER_BUFFER_BYTES: usize = 64;
 
 /// A client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub enum Request {
     /// Ends the reservation with this request number.
     Release(u64),
     /// Asks for one [`Reply::Ack`] now and one for each later event.
-    Subscribe(Topic),
+    Subscribe(SubscriptionTopic),
     /// Replaces the list of processes that compute on this host's GPUs. Only the sensor may send it.
     SubmitGpuProcesses(Vec<GpuProcess>),
     /// The client's own processes in that list.
@@ -209,10 +209,12 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Status => frame(0, request::STATUS, |_| {}),
         Request::Checkup => frame(0, request::CHECKUP, |_| {}),
         Request::SubmitFacts(facts) => frame(1, request::SUBMIT_FACTS, |out| table::write_optional_facts(out, facts)),
-        Request::Hold(hold_request) => frame(hold::FIELDS, request::HOLD, |out| hold::write(out, hold_request)),
+        Request::Hold(hold_request) => {
+            frame(hold::HOLD_FIELD_COUNT, request::HOLD, |out| hold::write(out, hold_request))
+        }
         Request::Release(number) => frame(1, request::RELEASE, |out| out.uint(*number)),
-        Request::Subscribe(Topic::Sample) => frame(0, request::SUBSCRIBE_SAMPLE, |_| {}),
-        Request::Subscribe(Topic::Waiter(id)) => frame(1, request::SUBSCRIBE_WAITER, |out| out.uint(*id)),
+        Request::Subscribe(SubscriptionTopic::Sample) => frame(0, request::SUBSCRIBE_SAMPLE, |_| {}),
+        Request::Subscribe(SubscriptionTopic::Waiter(id)) => frame(1, request::SUBSCRIBE_WAITER, |out| out.uint(*id)),
         Request::SubmitGpuProcesses(processes) => {
             frame(1, request::SUBMIT_GPU_PROCESSES, |out| hold::write_processes(out, processes))
         }
@@ -229,10 +231,10 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::History(HistoryQuery::Events) => frame(0, request::EVENTS, |_| {}),
         Request::Drain(Some(order)) => {
             // The second field must be ASCII. Any other reason is repeated in a fourth, which older daemons skip.
-            let reason: String = order.reason.chars().take(REASON_MAX).collect();
+            let reason: String = order.reason.chars().take(REASON_CHARS_MAX).collect();
             frame(if reason.is_ascii() { 3 } else { 4 }, request::DRAIN, |out| {
-                out.plain_text(&order.by, AUTHOR_MAX);
-                out.plain_text(&reason, REASON_MAX);
+                out.plain_text(&order.by, AUTHOR_LEN_MAX);
+                out.plain_text(&reason, REASON_CHARS_MAX);
                 out.uint(order.until.unwrap_or(0));
                 if !reason.is_ascii() {
                     out.text(&reason);
@@ -262,10 +264,12 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::STATUS => fields.read(0, |_| Ok(Request::Status)),
         request::CHECKUP => fields.read(0, |_| Ok(Request::Checkup)),
         request::SUBMIT_FACTS => fields.read(1, |reader| Ok(Request::SubmitFacts(table::read_optional_facts(reader)?))),
-        request::HOLD => fields.read(hold::FIELDS, hold::read).map(Request::Hold),
+        request::HOLD => fields.read(hold::HOLD_FIELD_COUNT, hold::read).map(Request::Hold),
         request::RELEASE => fields.read(1, |reader| reader.uint()).map(Request::Release),
-        request::SUBSCRIBE_SAMPLE => fields.read(0, |_| Ok(Request::Subscribe(Topic::Sample))),
-        request::SUBSCRIBE_WAITER => fields.read(1, |reader| Ok(Request::Subscribe(Topic::Waiter(reader.uint()?)))),
+        request::SUBSCRIBE_SAMPLE => fields.read(0, |_| Ok(Request::Subscribe(SubscriptionTopic::Sample))),
+        request::SUBSCRIBE_WAITER => {
+            fields.read(1, |reader| Ok(Request::Subscribe(SubscriptionTopic::Waiter(reader.uint()?))))
+        }
         request::SUBMIT_GPU_PROCESSES => fields.read(1, hold::read_processes).map(Request::SubmitGpuProcesses),
         request::GPU_PROCESSES => fields.read(0, |_| Ok(Request::GpuProcesses)),
         request::UNDRAIN => fields.read(0, |_| Ok(Request::Drain(None))),
@@ -284,10 +288,12 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     match reply {
         Reply::Refused(reason) => frame(1, reply::REFUSED, |out| out.plain_text(reason, REFUSAL_MAX)),
-        Reply::Hosts(hosts) => frame(table::FIELDS, reply::HOSTS, |out| table::write(out, hosts, table::write_row)),
+        Reply::Hosts(hosts) => {
+            frame(table::TABLE_FIELD_COUNT, reply::HOSTS, |out| table::write(out, hosts, table::write_row))
+        }
         Reply::Status(status) => frame(1, reply::STATUS, |out| out.object(status)),
         Reply::Placed => frame(0, reply::PLACED, |_| {}),
-        Reply::Held(answer) => frame(hold::ANSWER_FIELDS, reply::HELD, |out| hold::write_answer(out, *answer)),
+        Reply::Held(answer) => frame(hold::ANSWER_FIELD_COUNT, reply::HELD, |out| hold::write_answer(out, *answer)),
         Reply::GpuProcesses(processes) => frame(1, reply::GPU_PROCESSES, |out| hold::write_processes(out, processes)),
         Reply::Ack => frame(0, reply::ACK, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::CLAIMED, |out| claim::write_answer(out, *answer)),
@@ -298,9 +304,9 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
 
 /// Builds the frame of a [`Reply::Hosts`] from rows that are already encoded.
 #[must_use]
-pub fn encode_table(hosts: &HostTable<CurrentRow<'_>>) -> Vec<u8> {
-    let capacity = hosts.hosts.iter().map(CurrentRow::max_len).sum::<usize>() + TABLE_HEADER_CAPACITY;
-    frame_into(Writer::with_capacity(capacity), table::FIELDS, reply::HOSTS, |out| {
+pub fn encode_table(hosts: &HostTable<RowWithCurrentValues<'_>>) -> Vec<u8> {
+    let capacity = hosts.hosts.iter().map(RowWithCurrentValues::max_len).sum::<usize>() + TABLE_HEADER_BUFFER_BYTES;
+    encode_frame_into(Writer::with_capacity(capacity), table::TABLE_FIELD_COUNT, reply::HOSTS, |out| {
         table::write(out, hosts, |out, row| row.write(out));
     })
 }
@@ -313,20 +319,21 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
     let (kind, fields) = parse_body_header(body)?;
     match kind {
         reply::REFUSED => fields.read(1, |reader| Ok(Reply::Refused(reader.plain_text(REFUSAL_MAX)?.to_owned()))),
-        reply::HOSTS if fields.count == table::FIRST_RELEASE_FIELDS => {
-            fields.read(table::FIRST_RELEASE_FIELDS, table::read_first_release).map(Reply::Hosts)
+        reply::HOSTS if fields.count == table::FIRST_RELEASE_FIELD_COUNT => {
+            fields.read(table::FIRST_RELEASE_FIELD_COUNT, table::read_first_release_table).map(Reply::Hosts)
         }
         // In the first release these two start with a string and a boolean; later releases start with a map.
         reply::STATUS if fields.reader.clone().text().is_ok() => {
-            fields.read(first_release::STATUS_FIELDS, first_release::read_status).map(Box::new).map(Reply::Status)
+            fields.read(first_release::STATUS_FIELD_COUNT, first_release::read_status).map(Box::new).map(Reply::Status)
         }
-        reply::CHECKUP if fields.reader.is_bool() => {
-            fields.read(first_release::CHECKUP_FIELDS, first_release::read_checkup).map(Box::new).map(Reply::Checkup)
-        }
-        reply::HOSTS => fields.read(table::FIELDS, |reader| Ok(Reply::Hosts(table::read(reader)?))),
+        reply::CHECKUP if fields.reader.is_bool() => fields
+            .read(first_release::CHECKUP_FIELD_COUNT, first_release::read_checkup)
+            .map(Box::new)
+            .map(Reply::Checkup),
+        reply::HOSTS => fields.read(table::TABLE_FIELD_COUNT, |reader| Ok(Reply::Hosts(table::read(reader)?))),
         reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.object()?))),
         reply::PLACED => fields.read(0, |_| Ok(Reply::Placed)),
-        reply::HELD => fields.read(hold::ANSWER_FIELDS, hold::read_answer).map(Reply::Held),
+        reply::HELD => fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held),
         reply::GPU_PROCESSES => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
         reply::ACK => fields.read(0, |_| Ok(Reply::Ack)),
         reply::CLAIMED => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
@@ -337,11 +344,11 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
 }
 
 fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
-    frame_into(Writer::default(), fields, kind, write)
+    encode_frame_into(Writer::default(), fields, kind, write)
 }
 
 /// Writes the frame into `out`.
-fn frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
+fn encode_frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     out.raw(&[0; FRAME_HEADER_LEN]);
     out.array(2 + fields);
     out.uint(CLIENT_VERSION);
@@ -354,38 +361,38 @@ fn frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut
 }
 
 /// The fields of a body after its version and type.
-struct Fields<'a> {
+struct FrameFieldReader<'a> {
     reader: Reader<'a>,
     count: usize,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FrameFieldReader<'a> {
     /// Reads the first `known_count` fields and skips the others, consuming the whole body.
     fn read<T>(
         mut self,
-        known_count: usize,
+        known_field_count: usize,
         read: impl FnOnce(&mut Reader<'a>) -> Result<T, CborError>,
     ) -> Result<T, FrameError> {
-        let value = self.reader.fields(self.count, known_count, read)?;
+        let value = self.reader.fields(self.count, known_field_count, read)?;
         self.reader.finish()?;
         Ok(value)
     }
 }
 
 /// The type and fields of a body, if it has our version.
-fn parse_body_header(body: &[u8]) -> Result<(u64, Fields<'_>), FrameError> {
+fn parse_body_header(body: &[u8]) -> Result<(u64, FrameFieldReader<'_>), FrameError> {
     let mut reader = Reader::new(body);
     let count = reader.array()?.checked_sub(2).ok_or(FrameError::Malformed)?;
     let version = reader.uint()?;
     if version != CLIENT_VERSION {
         return Err(FrameError::Version(version));
     }
-    Ok((reader.uint()?, Fields { reader, count }))
+    Ok((reader.uint()?, FrameFieldReader { reader, count }))
 }
 
 fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, CborError> {
-    let author = reader.plain_text(AUTHOR_MAX)?.to_owned();
-    let ascii = reader.plain_text(REASON_MAX)?.to_owned();
+    let author = reader.plain_text(AUTHOR_LEN_MAX)?.to_owned();
+    let ascii = reader.plain_text(REASON_CHARS_MAX)?.to_owned();
     let until = Some(reader.uint()?).filter(|until| *until > 0);
     // Peek at the optional fourth field. It counts only if the ASCII reason was derived from it.
     let mask_non_ascii = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
@@ -399,7 +406,7 @@ fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, CborError> {
 
 fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, CborError> {
     let read = |reader: &mut Reader<'_>| Ok(Placement { id: reader.id()?, count: reader.uint()? });
-    let placements = reader.list(PLACEMENTS_MAX, |reader| reader.row(2, read))?;
+    let placements = reader.list(PLACEMENTS_MAX, |reader| reader.extensible_array(2, read))?;
     check_unique(placements.iter().map(|placement| placement.id))?;
     Ok(placements)
 }
@@ -460,7 +467,7 @@ mod tests {
         assert_eq!(decode_request(&body), Ok(drain("Lü")));
         assert_eq!(decode_request(&hex("86 01 05 6161 624c3f 00 6358c3bc")), Ok(drain("L?")));
         let long = encode_request(&drain(&"ü".repeat(5_000)));
-        assert_eq!(decode_request(&long[FRAME_HEADER_LEN..]), Ok(drain(&"ü".repeat(REASON_MAX))));
+        assert_eq!(decode_request(&long[FRAME_HEADER_LEN..]), Ok(drain(&"ü".repeat(REASON_CHARS_MAX))));
     }
 
     #[test]
@@ -479,7 +486,7 @@ mod tests {
     fn duplicate_host_address_is_rejected() {
         let decode = |addresses: &[&str]| {
             let addresses: Vec<_> = addresses.iter().map(|address| address.parse().unwrap()).collect();
-            let host = HostView { address: addresses[0], addresses, ..samples::view() };
+            let host = HostView { address: addresses[0], addresses, ..samples::host_view() };
             let table = HostTable {
                 own: host.id,
                 interval_hundredths: 1,
@@ -497,7 +504,7 @@ mod tests {
     #[test]
     fn excessive_core_count_is_neither_sent_nor_accepted() {
         let body = |cores| {
-            let host = HostView { cores: Some(cores), ..samples::view() };
+            let host = HostView { cores: Some(cores), ..samples::host_view() };
             let table = HostTable {
                 own: host.id,
                 interval_hundredths: 1,
@@ -523,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn refusal_text_is_sanitized_and_truncated() {
+    fn refusal_message_is_sanitized_and_truncated() {
         let reply = Reply::Refused(format!("\x1b[31m ä {}", "x".repeat(1_000)));
         let Ok(Reply::Refused(text)) = decode_reply(&encode_reply(&reply)[FRAME_HEADER_LEN..]) else {
             panic!("expected a refusal")
@@ -532,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_limit_fits_full_host_table() {
+    fn largest_host_table_fits_in_reply_size_limit() {
         let mut host = HostView {
             name: "n".repeat(253).parse().unwrap(),
             software: "2".repeat(32).into(),
@@ -544,7 +551,7 @@ mod tests {
             memory_total_mib: Some(u32::MAX),
             uptime_seconds: Some(u64::MAX),
             port: 65_534,
-            ..samples::view()
+            ..samples::host_view()
         };
         // As many labels as its metadata has room for.
         let fits = |host: &HostView| {

@@ -73,49 +73,55 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
                 out.uint(*bits);
                 out.uint(urgency_code(*urgency));
             });
-            encode_list(head, max, records, RECORDS)
+            encode_list(head, max, records, RECORD_LIST_FORMAT)
         }
-        Message::Bundle { records } => encode_list(start_message(1, kind::BUNDLE, |_| {}), max, records, RECORDS),
+        Message::Bundle { records } => {
+            encode_list(start_message(1, kind::BUNDLE, |_| {}), max, records, RECORD_LIST_FORMAT)
+        }
         Message::Found { records } => {
-            encode_list(start_message(1, kind::REQUESTED_RECORDS, |_| {}), max, records, RECORDS)
+            encode_list(start_message(1, kind::REQUESTED_RECORDS, |_| {}), max, records, RECORD_LIST_FORMAT)
         }
         Message::Look { known } => {
-            encode_list(start_message(1, kind::REQUEST_REPORTS, |_| {}), max, known, KNOWN_VERSIONS)
+            encode_list(start_message(1, kind::REQUEST_REPORTS, |_| {}), max, known, VERSION_LIST_FORMAT)
         }
-        Message::WantCards { ids } => encode_list(start_message(1, kind::REQUEST_METADATA, |_| {}), max, ids, IDS),
+        Message::WantCards { ids } => {
+            encode_list(start_message(1, kind::REQUEST_METADATA, |_| {}), max, ids, ID_LIST_FORMAT)
+        }
         Message::AskCards { from, to, known } => encode_range_requests(*from, *to, known, max),
-        Message::CardHash { hash, confirm } => encode_single(2, kind::METADATA_HASH, |out| {
+        Message::CardHash { hash, confirm } => encode_unsplit_message(2, kind::METADATA_HASH, |out| {
             out.uint(*hash);
             out.bool(*confirm);
         }),
-        Message::Agree => encode_single(0, kind::DIGESTS_MATCH, |_| {}),
-        Message::Busy => encode_single(0, kind::BUSY, |_| {}),
-        Message::Buckets { hashes } => encode_single(1, kind::BUCKETS, |out| {
+        Message::Agree => encode_unsplit_message(0, kind::DIGESTS_MATCH, |_| {}),
+        Message::Busy => encode_unsplit_message(0, kind::BUSY, |_| {}),
+        Message::Buckets { hashes } => encode_unsplit_message(1, kind::BUCKETS, |out| {
             let bytes: Vec<u8> = hashes.iter().flat_map(|hash| hash.to_be_bytes()).collect();
             out.bytes(&bytes);
         }),
-        Message::Heartbeat => encode_single(0, kind::HEARTBEAT, |_| {}),
-        Message::Ping { token } => encode_single(1, kind::PING, |out| out.uint(*token)),
-        Message::Pong { token } => encode_single(1, kind::PONG, |out| out.uint(*token)),
-        Message::Inquire(inquiry) => encode_single(3, kind::INQUIRE, |out| {
+        Message::Heartbeat => encode_unsplit_message(0, kind::HEARTBEAT, |_| {}),
+        Message::Ping { token } => encode_unsplit_message(1, kind::PING, |out| out.uint(*token)),
+        Message::Pong { token } => encode_unsplit_message(1, kind::PONG, |out| out.uint(*token)),
+        Message::Inquire(inquiry) => encode_unsplit_message(3, kind::INQUIRE, |out| {
             out.uint(inquiry.token);
             out.id(inquiry.suspect);
             out.uint(inquiry.silence.as_hundredths());
         }),
-        Message::Answer { token, verdict } => encode_single(2, kind::PROBE_VERDICT, |out| {
+        Message::Answer { token, verdict } => encode_unsplit_message(2, kind::PROBE_VERDICT, |out| {
             out.uint(*token);
             out.uint(verdict_code(*verdict));
         }),
-        Message::YourVersion { version } => encode_single(2, kind::YOUR_VERSION, |out| out.version(*version)),
-        Message::Claim(request) => encode_single(4, kind::CLAIM, |out| claim::write(out, request)),
-        Message::Claimed { request, answer } => encode_single(3, kind::CLAIMED, |out| {
+        Message::YourVersion { version } => encode_unsplit_message(2, kind::YOUR_VERSION, |out| out.version(*version)),
+        Message::Claim(request) => encode_unsplit_message(4, kind::CLAIM, |out| claim::write(out, request)),
+        Message::Claimed { request, answer } => encode_unsplit_message(3, kind::CLAIMED, |out| {
             out.uint(*request);
             claim::write_answer(out, Some(*answer));
         }),
         Message::Past(BackfillMessage::Asked(bytes)) => {
-            encode_single(1, kind::BACKFILL_REQUEST, |out| out.bytes(bytes))
+            encode_unsplit_message(1, kind::BACKFILL_REQUEST, |out| out.bytes(bytes))
         }
-        Message::Past(BackfillMessage::Told(bytes)) => encode_single(1, kind::BACKFILL_REPLY, |out| out.bytes(bytes)),
+        Message::Past(BackfillMessage::Told(bytes)) => {
+            encode_unsplit_message(1, kind::BACKFILL_REPLY, |out| out.bytes(bytes))
+        }
     }
 }
 
@@ -136,11 +142,11 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         },
         (kind::BUNDLE, 1) => Message::Bundle { records: read_records(reader)? },
         (kind::REQUESTED_RECORDS, 1) => Message::Found { records: read_records(reader)? },
-        (kind::REQUEST_REPORTS, 1) => Message::Look { known: read_known_set(reader)? },
+        (kind::REQUEST_REPORTS, 1) => Message::Look { known: read_known_version_set(reader)? },
         (kind::METADATA_HASH, 2) => Message::CardHash { hash: reader.uint()?, confirm: reader.bool()? },
         (kind::DIGESTS_MATCH, 0) => Message::Agree,
         (kind::BUSY, 0) => Message::Busy,
-        (kind::BUCKETS, 1) => Message::Buckets { hashes: read_buckets(reader)? },
+        (kind::BUCKETS, 1) => Message::Buckets { hashes: read_bucket_hashes(reader)? },
         (kind::REQUEST_METADATA_RANGE, 3) => read_range_request(reader)?,
         (kind::REQUEST_METADATA, 1) => Message::WantCards { ids: read_ids(reader)? },
         (kind::HEARTBEAT, 0) => Message::Heartbeat,
@@ -165,7 +171,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     if !reader.is_empty() {
         return Err(DecodeError::Malformed);
     }
-    if is_routine(&message) {
+    if is_heartbeat_or_reports(&message) {
         return Ok(message);
     }
     // This catches any other value that has two encodings.
@@ -176,7 +182,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
 }
 
 /// Whether `message` is a heartbeat or consists of reports, as nearly all do. Their readers accept only one encoding.
-fn is_routine(message: &Message) -> bool {
+fn is_heartbeat_or_reports(message: &Message) -> bool {
     if let Message::Handover { records, .. } | Message::Bundle { records } = message {
         return records.iter().all(|record| matches!(record.value, Record::Report(_)));
     }
@@ -185,14 +191,14 @@ fn is_routine(message: &Message) -> bool {
 
 /// Writes the head of a message with `fields` fields, followed by those that `write` writes.
 fn start_message(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Writer {
-    let mut out = Writer::with_capacity(super::split::RECORD_CAPACITY);
+    let mut out = Writer::with_capacity(super::split::RECORD_BUFFER_BYTES);
     out.array(1 + fields);
     out.uint(kind);
     write(&mut out);
     out
 }
 
-fn encode_single(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<Vec<u8>> {
+fn encode_unsplit_message(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<Vec<u8>> {
     vec![start_message(fields, kind, write).into_bytes()]
 }
 
@@ -210,7 +216,7 @@ fn encode_range_requests(from: NodeId, to: NodeId, known: &[KnownVersion], max: 
             out.id(to);
         })
     };
-    let parts = split(known, max.saturating_sub(head(from, to).len()), KNOWN_VERSIONS);
+    let parts = split(known, max.saturating_sub(head(from, to).len()), VERSION_LIST_FORMAT);
     let mut start = from;
     let mut requests = Vec::with_capacity(parts.len());
     for part in parts {
@@ -222,12 +228,13 @@ fn encode_range_requests(from: NodeId, to: NodeId, known: &[KnownVersion], max: 
 }
 
 /// Keep a host's records together: its metadata may be old, and only the accompanying report shows that the host is alive.
-const RECORDS: ListFormat<Aged<Record>> =
+const RECORD_LIST_FORMAT: ListFormat<Aged<Record>> =
     ListFormat { write: record::write, keep_together: |previous, next| previous.value.id() == next.value.id() };
 
-const KNOWN_VERSIONS: ListFormat<KnownVersion> = ListFormat { write: write_known, keep_together: |_, _| false };
+const VERSION_LIST_FORMAT: ListFormat<KnownVersion> =
+    ListFormat { write: write_known_version, keep_together: |_, _| false };
 
-const IDS: ListFormat<NodeId> = ListFormat { write: |out, id| out.id(*id), keep_together: |_, _| false };
+const ID_LIST_FORMAT: ListFormat<NodeId> = ListFormat { write: |out, id| out.id(*id), keep_together: |_, _| false };
 
 /// The next id on the ring, if this is not the last.
 fn next_id(id: NodeId) -> NodeId {
@@ -237,13 +244,13 @@ fn next_id(id: NodeId) -> NodeId {
     NodeId::from_bytes(bytes)
 }
 
-fn write_known(out: &mut Writer, known: &KnownVersion) {
+fn write_known_version(out: &mut Writer, known: &KnownVersion) {
     out.array(3);
     out.id(known.id);
     out.version(known.version);
 }
 
-fn read_known(reader: &mut Reader<'_>) -> Result<KnownVersion, CborError> {
+fn read_known_version(reader: &mut Reader<'_>) -> Result<KnownVersion, CborError> {
     reader.expect_array(3)?;
     let id = reader.id()?;
     Ok(KnownVersion { id, version: reader.version()? })
@@ -255,8 +262,8 @@ fn read_records(reader: &mut Reader<'_>) -> Result<Vec<Aged<Record>>, CborError>
     reader.list(PLAINTEXT_MAX, record::read)
 }
 
-fn read_known_set(reader: &mut Reader<'_>) -> Result<Vec<KnownVersion>, CborError> {
-    let known = reader.list(PLAINTEXT_MAX, read_known)?;
+fn read_known_version_set(reader: &mut Reader<'_>) -> Result<Vec<KnownVersion>, CborError> {
+    let known = reader.list(PLAINTEXT_MAX, read_known_version)?;
     check_unique(known.iter().map(|known| known.id))?;
     Ok(known)
 }
@@ -269,10 +276,10 @@ fn read_ids(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, CborError> {
 
 fn read_range_request(reader: &mut Reader<'_>) -> Result<Message, CborError> {
     let (from, to) = (reader.id()?, reader.id()?);
-    let known = reader.list(PLAINTEXT_MAX, read_known)?;
+    let known = reader.list(PLAINTEXT_MAX, read_known_version)?;
     let is_ascending = known.windows(2).all(|pair| pair[0].id < pair[1].id);
-    let is_inside = known.iter().all(|known| (from..=to).contains(&known.id));
-    if from <= to && is_ascending && is_inside {
+    let are_ids_in_range = known.iter().all(|known| (from..=to).contains(&known.id));
+    if from <= to && is_ascending && are_ids_in_range {
         Ok(Message::AskCards { from, to, known })
     } else {
         Err(CborError::OutOfRange)
@@ -284,7 +291,7 @@ fn read_bits(reader: &mut Reader<'_>) -> Result<u8, CborError> {
     if bits <= GROUP_BITS_MAX { Ok(bits) } else { Err(CborError::OutOfRange) }
 }
 
-fn read_buckets(reader: &mut Reader<'_>) -> Result<Vec<u32>, CborError> {
+fn read_bucket_hashes(reader: &mut Reader<'_>) -> Result<Vec<u32>, CborError> {
     let bytes = reader.bytes()?;
     if bytes.len() != 4 * Message::BUCKETS {
         return Err(CborError::OutOfRange);
@@ -328,7 +335,7 @@ mod tests {
     use super::super::limits::{
         ANNOUNCEMENT_MAX, DATAGRAM_MIN, METADATA_MAX, PLAINTEXT_MIN, REPORT_MAX, SEAL_OVERHEAD,
     };
-    use super::super::samples::{self, bundle, id, known_ids};
+    use super::super::samples::{self, bundle, id, known_versions_for_ids};
     use super::*;
     use crate::facts::{HostFacts, Load};
     use crate::model::{
@@ -336,7 +343,7 @@ mod tests {
     };
 
     #[test]
-    fn empty_message_encodes_to_one_plaintext() {
+    fn empty_message_encodes_to_one_datagram() {
         for message in [bundle(Vec::new()), Message::Look { known: Vec::new() }, Message::WantCards { ids: Vec::new() }]
         {
             let plaintexts = encode(&message, PLAINTEXT_MIN);
@@ -349,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn list_splits_into_fewest_plaintexts() {
+    fn long_id_list_splits_into_fewest_datagrams() {
         let ids: Vec<NodeId> = (0..400).map(id).collect();
         let plaintexts = encode(&Message::WantCards { ids }, PLAINTEXT_MIN);
         // [9, list] takes 2 bytes, the list's own head 2, and each id 7.
@@ -397,7 +404,11 @@ mod tests {
             Message::Buckets { hashes: vec![u32::MAX; Message::BUCKETS] },
             Message::CardHash { hash: u64::MAX, confirm: true },
             Message::Inquire(Inquiry { token: u32::MAX, suspect: id(1), silence: Age::from_hundredths(u32::MAX) }),
-            Message::AskCards { from: id(0), to: id(99), known: known_ids(0..Message::REQUESTED_HOSTS_MAX as u64) },
+            Message::AskCards {
+                from: id(0),
+                to: id(99),
+                known: known_versions_for_ids(0..Message::REQUESTED_HOSTS_MAX as u64),
+            },
         ];
         for message in unsplittable {
             let plaintexts = encode(&message, PLAINTEXT_MIN);
@@ -460,14 +471,14 @@ mod tests {
         let message = Message::Handover { bits: 48, urgency: Urgency::Urgent, records };
         let plaintexts = encode(&message, PLAINTEXT_MIN);
         assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
-        let sealed_len = plaintexts[0].len() + SEAL_OVERHEAD;
-        assert!(sealed_len <= ANNOUNCEMENT_MAX && ANNOUNCEMENT_MAX < DATAGRAM_MIN, "{sealed_len} bytes");
+        let encrypted_len = plaintexts[0].len() + SEAL_OVERHEAD;
+        assert!(encrypted_len <= ANNOUNCEMENT_MAX && ANNOUNCEMENT_MAX < DATAGRAM_MIN, "{encrypted_len} bytes");
     }
 
     #[test]
     fn long_id_range_splits_into_adjacent_ranges() {
         let (from, to) = (id(10), NodeId::from_bytes([0xff; 6]));
-        let all_known = known_ids((0..100).map(|number| 2 * number + 10));
+        let all_known = known_versions_for_ids((0..100).map(|number| 2 * number + 10));
         let requests = encode(&Message::AskCards { from, to, known: all_known.clone() }, PLAINTEXT_MIN);
         let mut next = from;
         let mut requested = Vec::new();

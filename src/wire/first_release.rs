@@ -11,22 +11,22 @@ use crate::model::{
 };
 
 // Field counts of the two replies and of their nested arrays.
-pub(super) const STATUS_FIELDS: usize = 21;
-pub(super) const CHECKUP_FIELDS: usize = 12;
-const COUNTS_FIELDS: usize = 5;
-const REJECT_FIELDS: usize = 3;
-const FILE_FIELDS: usize = 2;
-const INTERVAL_FIELDS: usize = 3;
-const PEER_FIELDS: usize = 3;
-const SEED_FIELDS: usize = 2;
+pub(super) const STATUS_FIELD_COUNT: usize = 21;
+pub(super) const CHECKUP_FIELD_COUNT: usize = 12;
+const HOST_STATE_FIELD_COUNT: usize = 5;
+const REJECT_ROW_FIELD_COUNT: usize = 3;
+const FILE_ROW_FIELD_COUNT: usize = 2;
+const INTERVAL_ROW_FIELD_COUNT: usize = 3;
+const PEER_ROW_FIELD_COUNT: usize = 3;
+const SEED_ROW_FIELD_COUNT: usize = 2;
 
 // The length limits that the first release's encoder applies.
-const NETWORK_NAME_MAX: usize = 64;
-const REJECTS_MAX: usize = 64;
-const REASON_MAX: usize = 64;
+const NETWORK_NAME_LEN_MAX: usize = 64;
+const REJECT_REASONS_MAX: usize = 64;
+const REJECT_REASON_LEN_MAX: usize = 64;
 const PATH_MAX: usize = 4_096;
-const SEED_ENTRY_MAX: usize = 260;
-const FINDINGS_MAX: usize = 1_000;
+const SEED_ENTRY_LEN_MAX: usize = 260;
+const CHECKUP_FINDINGS_MAX: usize = 1_000;
 
 pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborError> {
     Ok(DaemonStatus {
@@ -34,12 +34,12 @@ pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborE
         software: reader.software()?,
         pid: reader.uint()?,
         up_seconds: reader.uint()?,
-        network: reader.plain_text(NETWORK_NAME_MAX)?.to_owned(),
+        network: reader.plain_text(NETWORK_NAME_LEN_MAX)?.to_owned(),
         keyed: reader.bool()?,
         interval_hundredths: reader.uint()?,
         port: reader.port()?,
         address: reader.any_address()?,
-        hosts: reader.row(COUNTS_FIELDS, read_counts)?,
+        hosts: reader.extensible_array(HOST_STATE_FIELD_COUNT, read_state_counts)?,
         last_heard_hundredths: reader.optional()?,
         isolated: reader.bool()?,
         twin: reader.bool()?,
@@ -50,7 +50,8 @@ pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborE
         bytes_out: reader.uint()?,
         kernel_drops: reader.uint()?,
         send_errors: reader.uint()?,
-        rejects: reader.list(REJECTS_MAX, |reader| reader.row(REJECT_FIELDS, read_reject))?,
+        rejects: reader
+            .list(REJECT_REASONS_MAX, |reader| reader.extensible_array(REJECT_ROW_FIELD_COUNT, read_reject_count))?,
         // That release does not track these conditions.
         core_moved_hundredths: 0,
         hanging: Vec::new(),
@@ -60,7 +61,7 @@ pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborE
     })
 }
 
-fn read_counts(reader: &mut Reader<'_>) -> Result<StateCounts, CborError> {
+fn read_state_counts(reader: &mut Reader<'_>) -> Result<StateCounts, CborError> {
     Ok(StateCounts {
         fresh: reader.uint()?,
         late: reader.uint()?,
@@ -70,9 +71,9 @@ fn read_counts(reader: &mut Reader<'_>) -> Result<StateCounts, CborError> {
     })
 }
 
-fn read_reject(reader: &mut Reader<'_>) -> Result<RejectCount, CborError> {
+fn read_reject_count(reader: &mut Reader<'_>) -> Result<RejectCount, CborError> {
     Ok(RejectCount {
-        reason: reader.plain_text(REASON_MAX)?.to_owned(),
+        reason: reader.plain_text(REJECT_REASON_LEN_MAX)?.to_owned(),
         count: reader.uint()?,
         last_sender: if reader.null() { None } else { Some(reader.any_address()?) },
     })
@@ -80,7 +81,9 @@ fn read_reject(reader: &mut Reader<'_>) -> Result<RejectCount, CborError> {
 
 pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, CborError> {
     let read_file = |reader: &mut Reader<'_>| {
-        reader.row(FILE_FIELDS, |reader| Ok(FileInUse { path: read_path(reader)?, named: reader.bool()? }))
+        reader.extensible_array(FILE_ROW_FIELD_COUNT, |reader| {
+            Ok(FileInUse { path: read_path(reader)?, named: reader.bool()? })
+        })
     };
     Ok(Checkup {
         private: reader.bool()?,
@@ -90,11 +93,12 @@ pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, CborError
         key: read_file(reader)?,
         proc_root: read_path(reader)?,
         bound: if reader.null() { None } else { Some(reader.any_address()?) },
-        intervals: reader.list(FINDINGS_MAX, |reader| reader.row(INTERVAL_FIELDS, read_interval))?,
+        intervals: reader
+            .list(CHECKUP_FINDINGS_MAX, |reader| reader.extensible_array(INTERVAL_ROW_FIELD_COUNT, read_interval))?,
         examined_hundredths: reader.uint()?,
         is_over: reader.bool()?,
-        peers: reader.list(FINDINGS_MAX, |reader| reader.row(PEER_FIELDS, read_peer))?,
-        seeds: reader.list(FINDINGS_MAX, |reader| reader.row(SEED_FIELDS, read_seed))?,
+        peers: reader.list(CHECKUP_FINDINGS_MAX, |reader| reader.extensible_array(PEER_ROW_FIELD_COUNT, read_peer))?,
+        seeds: reader.list(CHECKUP_FINDINGS_MAX, |reader| reader.extensible_array(SEED_ROW_FIELD_COUNT, read_seed))?,
         given: ConfiguredProperties::default(),
     })
 }
@@ -112,17 +116,18 @@ fn read_peer(reader: &mut Reader<'_>) -> Result<PeerFinding, CborError> {
     Ok(PeerFinding {
         name: reader.name()?,
         address: reader.any_address()?,
-        reach: read_variant(reader, &REACHABILITIES)?,
+        reach: read_variant(reader, &REACHABILITY_VARIANTS)?,
     })
 }
 
 fn read_seed(reader: &mut Reader<'_>) -> Result<SeedFinding, CborError> {
-    let entry = reader.plain_text(SEED_ENTRY_MAX)?.to_owned();
+    let entry = reader.plain_text(SEED_ENTRY_LEN_MAX)?.to_owned();
     Ok(SeedFinding { machine: entry, state: read_variant(reader, &SEED_STATES)? })
 }
 
 /// Indexed by wire value.
-const REACHABILITIES: [Reachability; 3] = [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent];
+const REACHABILITY_VARIANTS: [Reachability; 3] =
+    [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent];
 const SEED_STATES: [SeedState; 6] = [
     SeedState::Answers,
     SeedState::Own,

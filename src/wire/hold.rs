@@ -4,8 +4,8 @@ use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::reservation::{GPU_PROCESSES_MAX, GpuProcess, Hold, HoldAnswer};
 
-pub(super) const FIELDS: usize = 6;
-pub(super) const ANSWER_FIELDS: usize = 3;
+pub(super) const HOLD_FIELD_COUNT: usize = 6;
+pub(super) const ANSWER_FIELD_COUNT: usize = 3;
 
 pub(super) fn write(out: &mut Writer, hold: &Hold) {
     out.id(hold.host);
@@ -61,26 +61,26 @@ pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
 pub(super) fn read_processes(reader: &mut Reader<'_>) -> Result<Vec<GpuProcess>, CborError> {
     let read =
         |reader: &mut Reader<'_>| Ok(GpuProcess { pid: reader.uint()?, uid: reader.uint()?, gpu: reader.uint()? });
-    reader.list(GPU_PROCESSES_MAX, |reader| reader.row(3, read))
+    reader.list(GPU_PROCESSES_MAX, |reader| reader.extensible_array(3, read))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::model::NodeId;
-    use crate::model::reservation::Topic;
+    use crate::model::reservation::SubscriptionTopic;
     use crate::wire::client::{Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
     use crate::wire::samples::hex;
 
     #[test]
-    fn hold_frame_encoding_is_stable() {
+    fn reservation_hold_frame_encoding_is_stable() {
         let hold =
             Hold { host: NodeId::from_u64(1), request: 2, acceptable_gpus: 7, count: 1, running_on: 4, age_seconds: 9 };
         for (request, body) in [
             (Request::Hold(hold), "88 01 10 46 000000000001 02 07 01 04 09"),
             (Request::Release(2), "83 01 11 02"),
-            (Request::Subscribe(Topic::Sample), "82 01 12"),
-            (Request::Subscribe(Topic::Waiter(5)), "83 01 13 05"),
+            (Request::Subscribe(SubscriptionTopic::Sample), "82 01 12"),
+            (Request::Subscribe(SubscriptionTopic::Waiter(5)), "83 01 13 05"),
         ] {
             assert_eq!(encode_request(&request)[4..], hex(body));
             assert_eq!(decode_request(&hex(body)), Ok(request));

@@ -8,27 +8,27 @@ use std::net::IpAddr;
 use crate::model::{HostState, HostView};
 
 /// The number of words per host.
-const WORDS: usize = 7;
+const WORDS_PER_HOST: usize = 7;
 
 /// The TTL of fresh data. Each interval of age subtracts one.
 const TTL_MAX: u64 = 10;
 
 /// The cores and KiB reported for a collector, chosen so that no client selects it.
-const COLLECTOR: (u32, u32) = (0, 1);
+const COLLECTOR_CORES_AND_KIB: (u32, u32) = (0, 1);
 
 /// Encodes the eligible hosts and the collectors. A host is omitted if its data is too old, its load or core count is
 /// unknown, or it has no IPv4 address.
 #[must_use]
 pub fn encode(hosts: &[HostView], interval_hundredths: u32) -> Vec<u8> {
-    let rows: Vec<[u8; WORDS * 4]> = hosts.iter().filter_map(|host| row(host, interval_hundredths)).collect();
+    let rows: Vec<[u8; WORDS_PER_HOST * 4]> = hosts.iter().filter_map(|host| row(host, interval_hundredths)).collect();
     // At most 16,384 hosts.
-    let length = (rows.len() * WORDS * 4) as u32;
+    let length = (rows.len() * WORDS_PER_HOST * 4) as u32;
     let mut bytes = length.to_ne_bytes().to_vec();
     bytes.extend(rows.as_flattened());
     bytes
 }
 
-fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; WORDS * 4]> {
+fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; WORDS_PER_HOST * 4]> {
     if !matches!(host.state, HostState::Fresh | HostState::Late) || host.not_offered {
         return None;
     }
@@ -36,13 +36,13 @@ fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; WORDS * 4]> {
     let intervals = host.age_hundredths / u64::from(interval_hundredths.max(1));
     let ttl = TTL_MAX.saturating_sub(intervals).max(1) as u32;
     let (cores, memory) = match host.collector {
-        true => COLLECTOR,
+        true => COLLECTOR_CORES_AND_KIB,
         false => (host.cores?, host.memory_available_mib.unwrap_or(0).saturating_mul(1024)),
     };
     let load = host.load1_hundredths.map(|load| load.saturating_mul(10));
     let load = if host.collector { load.unwrap_or(0) } else { load? };
     let words = [host.port.into(), ttl, 0, cores, memory, load];
-    let mut row = [0; WORDS * 4];
+    let mut row = [0; WORDS_PER_HOST * 4];
     row[..4].copy_from_slice(&address.octets());
     for (chunk, word) in row[4..].chunks_exact_mut(4).zip(words) {
         chunk.copy_from_slice(&u32::to_ne_bytes(word));
@@ -65,12 +65,12 @@ mod tests {
             cores: Some(16),
             memory_available_mib: Some(3),
             collector: false,
-            ..samples::view()
+            ..samples::host_view()
         }
     }
 
     #[track_caller]
-    fn check(host: HostView, words: Option<[u32; 6]>) {
+    fn assert_encoded_words(host: HostView, words: Option<[u32; 6]>) {
         let bytes = encode(&[host], 2_000);
         let read = |index: usize| u32::from_ne_bytes(bytes[index * 4..][..4].try_into().unwrap());
         match words {
@@ -84,28 +84,31 @@ mod tests {
     }
 
     #[test]
-    fn host_encodes_as_seven_words() {
-        check(host(), Some([1288, 8, 0, 16, 3_072, 1_520]));
-        check(HostView { age_hundredths: u64::MAX, ..host() }, Some([1288, 1, 0, 16, 3_072, 1_520]));
-        check(HostView { memory_available_mib: None, ..host() }, Some([1288, 8, 0, 16, 0, 1_520]));
+    fn host_encodes_as_seven_32_bit_words() {
+        assert_encoded_words(host(), Some([1288, 8, 0, 16, 3_072, 1_520]));
+        assert_encoded_words(HostView { age_hundredths: u64::MAX, ..host() }, Some([1288, 1, 0, 16, 3_072, 1_520]));
+        assert_encoded_words(HostView { memory_available_mib: None, ..host() }, Some([1288, 8, 0, 16, 0, 1_520]));
         let large = HostView { memory_available_mib: Some(u32::MAX), load1_hundredths: Some(u32::MAX), ..host() };
-        check(large, Some([1288, 8, 0, 16, u32::MAX, u32::MAX]));
+        assert_encoded_words(large, Some([1288, 8, 0, 16, u32::MAX, u32::MAX]));
     }
 
     #[test]
     fn collector_reports_zero_cores_and_1_kib() {
-        check(HostView { collector: true, ..host() }, Some([1288, 8, 0, 0, 1, 1_520]));
-        check(HostView { collector: true, cores: None, load1_hundredths: None, ..host() }, Some([1288, 8, 0, 0, 1, 0]));
+        assert_encoded_words(HostView { collector: true, ..host() }, Some([1288, 8, 0, 0, 1, 1_520]));
+        assert_encoded_words(
+            HostView { collector: true, cores: None, load1_hundredths: None, ..host() },
+            Some([1288, 8, 0, 0, 1, 0]),
+        );
     }
 
     #[test]
     fn ineligible_or_unencodable_hosts_are_omitted() {
         for state in [HostState::Suspect, HostState::Left, HostState::Dead] {
-            check(HostView { state, ..host() }, None);
+            assert_encoded_words(HostView { state, ..host() }, None);
         }
-        check(HostView { not_offered: true, ..host() }, None);
-        check(HostView { cores: None, ..host() }, None);
-        check(HostView { load1_hundredths: None, ..host() }, None);
-        check(HostView { addresses: vec!["2001:db8::7".parse().unwrap()], ..host() }, None);
+        assert_encoded_words(HostView { not_offered: true, ..host() }, None);
+        assert_encoded_words(HostView { cores: None, ..host() }, None);
+        assert_encoded_words(HostView { load1_hundredths: None, ..host() }, None);
+        assert_encoded_words(HostView { addresses: vec!["2001:db8::7".parse().unwrap()], ..host() }, None);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::datagram::{DecodeError, decode, encode};
 use super::limits::PLAINTEXT_MAX;
-use super::samples::{self, bundle, hex, id, known_ids};
+use super::samples::{self, bundle, hex, id, known_versions_for_ids};
 use crate::model::{Age, Endpoint, HostMetadata, Message, Record, Urgency};
 
 #[track_caller]
@@ -45,10 +45,13 @@ fn out_of_range_values_are_rejected() {
     let records = Vec::new();
     assert_rejected(&Message::Handover { bits: 49, urgency: Urgency::Routine, records }, "more bits than an id has");
     assert_rejected(&Message::Buckets { hashes: vec![0; 63] }, "63 buckets");
-    assert_rejected(&Message::Look { known: known_ids([1, 2, 1]) }, "duplicate host in a report request");
+    assert_rejected(&Message::Look { known: known_versions_for_ids([1, 2, 1]) }, "duplicate host in a report request");
     assert_rejected(&Message::WantCards { ids: vec![id(1), id(1)] }, "duplicate host in a metadata request");
-    let range_request =
-        |from, to, ids: &[u64]| Message::AskCards { from: id(from), to: id(to), known: known_ids(ids.to_vec()) };
+    let range_request = |from, to, ids: &[u64]| Message::AskCards {
+        from: id(from),
+        to: id(to),
+        known: known_versions_for_ids(ids.to_vec()),
+    };
     assert_rejected(&range_request(2, 1, &[]), "a range that ends before it begins");
     assert_rejected(&range_request(2, 4, &[1]), "a host before the range");
     assert_rejected(&range_request(2, 4, &[5]), "a host after the range");

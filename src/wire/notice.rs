@@ -4,14 +4,14 @@
 use crate::model::cbor::{CborError, Reader, Writer};
 
 /// The type code, above those of gossip messages.
-const KIND: u64 = 16;
+const NOTICE_MESSAGE_KIND: u64 = 16;
 
 /// Encodes a notice that `counter` is the highest that this host has accepted in the receiver's session.
 #[must_use]
 pub fn encode(counter: u32) -> Vec<u8> {
     let mut out = Writer::default();
     out.array(2);
-    out.uint(KIND);
+    out.uint(NOTICE_MESSAGE_KIND);
     out.uint(counter);
     out.into_bytes()
 }
@@ -21,7 +21,7 @@ pub fn encode(counter: u32) -> Vec<u8> {
 pub fn decode(bytes: &[u8]) -> Option<u32> {
     let read = |reader: &mut Reader<'_>| -> Result<u32, CborError> {
         reader.expect_array(2)?;
-        if reader.uint::<u64>()? == KIND { reader.uint() } else { Err(CborError::Malformed) }
+        if reader.uint::<u64>()? == NOTICE_MESSAGE_KIND { reader.uint() } else { Err(CborError::Malformed) }
     };
     let counter = read(&mut Reader::new(bytes)).ok()?;
     // Only the canonical encoding is accepted.

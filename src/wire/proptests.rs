@@ -16,7 +16,7 @@ use crate::model::{
 };
 
 /// Cases per property, including in CI.
-const CASES: u32 = 1_000;
+const PROPTEST_CASE_COUNT: u32 = 1_000;
 
 /// Reassembles a message from its pieces.
 fn reassemble(pieces: Vec<Message>) -> Message {
@@ -132,7 +132,7 @@ fn memory_usage(message: &Message) -> usize {
 
 /// `decode` does not check these messages by encoding them again.
 #[test]
-fn routine_messages_have_unique_encoding() {
+fn heartbeats_and_reports_have_one_valid_encoding() {
     let link = Some(ChainLink { link: [1; 7], mac: [2; 2] });
     let reports = [report(), Report { not_offered: true, ..report() }, Report { not_offered: true, link, ..report() }];
     let Message::Bundle { records } = bundle(reports.map(Record::Report).into()) else { unreachable!() };
@@ -213,7 +213,7 @@ fn add_map_members(value: &mut Value, added: &[Value]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: PROPTEST_CASE_COUNT, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn messages_round_trip(message in messages(), max in PLAINTEXT_MIN..=PLAINTEXT_MAX) {
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn accepted_bytes_reencode_identically(message in messages(), piece in any::<Index>(), corruptions in corruptions()) {
+    fn decoded_message_reencodes_to_same_bytes(message in messages(), piece in any::<Index>(), corruptions in corruptions()) {
         let plaintexts = encode(&message, PLAINTEXT_MAX);
         let bytes = corrupt(plaintexts[piece.index(plaintexts.len())].clone(), corruptions);
         if let Ok(message) = decode(&bytes) {
@@ -252,7 +252,7 @@ proptest! {
 
     #[test]
     fn unknown_records_round_trip(
-        (kind, id, version, age) in (4u32.., ids(), versions(), ages()),
+        (kind, id, version, age) in (4u32.., ids(), versions(), arbitrary_age()),
         items in vec(items(), 0..5),
         is_report in any::<bool>(),
     ) {

@@ -14,16 +14,16 @@ use super::limits::{
 };
 use crate::model::cbor::{CborError, Reader, Writer};
 
-const REPORT: u32 = RecordKind::Report as u32;
-const METADATA: u32 = RecordKind::Card as u32;
-const DEPARTURE: u32 = RecordKind::Departure as u32;
-const SUSPICION: u32 = RecordKind::Suspicion as u32;
+const REPORT_KIND: u32 = RecordKind::Report as u32;
+const METADATA_KIND: u32 = RecordKind::Card as u32;
+const DEPARTURE_KIND: u32 = RecordKind::Departure as u32;
+const SUSPICION_KIND: u32 = RecordKind::Suspicion as u32;
 
 /// The maximum size of such a record, excluding its age.
 fn max_len(kind: u32) -> usize {
     match kind {
-        REPORT | DEPARTURE | SUSPICION => REPORT_MAX,
-        METADATA.. => METADATA_MAX,
+        REPORT_KIND | DEPARTURE_KIND | SUSPICION_KIND => REPORT_MAX,
+        METADATA_KIND.. => METADATA_MAX,
     }
 }
 
@@ -32,7 +32,7 @@ fn max_len(kind: u32) -> usize {
 pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
     let record = &aged.value;
     let kind = record.kind();
-    let mut content = Writer::with_capacity(super::split::RECORD_CAPACITY);
+    let mut content = Writer::with_capacity(super::split::RECORD_BUFFER_BYTES);
     content.uint(aged.age.as_hundredths());
     let age_len = content.len();
     content.id(record.id());
@@ -50,7 +50,7 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
             content.bytes(suspicion.signature.as_ref().map_or(&[], |signature| &signature[..]));
             &suspicion.tail
         }
-        Record::Unknown(unknown) if unknown.kind <= SUSPICION => return,
+        Record::Unknown(unknown) if unknown.kind <= SUSPICION_KIND => return,
         Record::Unknown(unknown) => {
             content.version(unknown.version);
             &unknown.body
@@ -60,7 +60,7 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
     if content.len() - age_len > max_len(kind) || Reader::new(&tail.0).remainder().is_err() {
         return;
     }
-    if kind != REPORT {
+    if kind != REPORT_KIND {
         out.array(2);
         out.uint(kind);
     }
@@ -137,11 +137,11 @@ pub fn check_metadata(metadata: &HostMetadata) -> Result<usize, MetadataError> {
 /// Reads one element of a list of records.
 pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
     let kind = if list.is_bytes() {
-        REPORT
+        REPORT_KIND
     } else {
         list.expect_array(2)?;
         match list.uint()? {
-            REPORT => return Err(CborError::Malformed),
+            REPORT_KIND => return Err(CborError::Malformed),
             kind => kind,
         }
     };
@@ -152,8 +152,8 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
     }
     let id = content.id()?;
     let value = match kind {
-        REPORT => {
-            let link = if content.is_bytes() { Some(read_link(&mut content)?) } else { None };
+        REPORT_KIND => {
+            let link = if content.is_bytes() { Some(read_hash_chain_link(&mut content)?) } else { None };
             let incarnation = if link.is_none() { content.uint()? } else { 0 };
             let version = Version { incarnation, sequence: content.uint()? };
             // The flag is omitted unless it is set.
@@ -171,12 +171,12 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
                 quick: read_body(content)?,
             })
         }
-        METADATA => Record::Card(Box::new(read_metadata(id, content)?)),
-        DEPARTURE => {
+        METADATA_KIND => Record::Card(Box::new(read_metadata(id, content)?)),
+        DEPARTURE_KIND => {
             let (version, end) = (content.version()?, read_optional(&mut content)?);
             Record::Departure(Departure { id, version, end, tail: read_body(content)? })
         }
-        SUSPICION => {
+        SUSPICION_KIND => {
             let (version, accuser) = (content.version()?, content.id()?);
             let signature = read_optional(&mut content)?.map(Box::new);
             Record::Suspicion(Suspicion { id, version, by: accuser, signature, tail: read_body(content)? })
@@ -194,7 +194,7 @@ fn read_optional<const N: usize>(content: &mut Reader<'_>) -> Result<Option<[u8;
     }
 }
 
-fn read_link(content: &mut Reader<'_>) -> Result<ChainLink, CborError> {
+fn read_hash_chain_link(content: &mut Reader<'_>) -> Result<ChainLink, CborError> {
     let bytes: &[u8; 9] = content.bytes()?.try_into().map_err(|_| CborError::OutOfRange)?;
     let (link, mac) = bytes.split_first_chunk().ok_or(CborError::OutOfRange)?;
     Ok(ChainLink { link: *link, mac: mac.try_into().map_err(|_| CborError::OutOfRange)? })
@@ -295,10 +295,10 @@ mod tests {
         let (report, metadata) = (samples::report(), samples::metadata());
         let (id, version, accuser) = (report.id, report.version, metadata.id);
         let with_tail = |tail: Body| match kind {
-            REPORT => Record::Report(Report { quick: tail, ..report.clone() }),
-            METADATA => Record::Card(Box::new(HostMetadata { slow: tail, ..metadata.clone() })),
-            DEPARTURE => Record::Departure(Departure { id, version, end: None, tail }),
-            SUSPICION => Record::Suspicion(Suspicion { id, version, by: accuser, signature: None, tail }),
+            REPORT_KIND => Record::Report(Report { quick: tail, ..report.clone() }),
+            METADATA_KIND => Record::Card(Box::new(HostMetadata { slow: tail, ..metadata.clone() })),
+            DEPARTURE_KIND => Record::Departure(Departure { id, version, end: None, tail }),
+            SUSPICION_KIND => Record::Suspicion(Suspicion { id, version, by: accuser, signature: None, tail }),
             kind => Record::Unknown(UnknownRecord { kind, id, version, body: tail }),
         };
         // Measure it with a one-byte tail, then pad the tail.
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_size_limit(kind: u32, max: usize) {
+    fn assert_size_limit(kind: u32, max: usize) {
         for age in [0, u32::MAX] {
             let bytes = encoded(age, record_with_len(kind, max));
             assert!(!bytes.is_empty(), "kind {kind}: {max} bytes are sent");
@@ -328,7 +328,7 @@ mod tests {
         let bytes = encoded(0, record_with_len(kind, max));
         let mut list = Reader::new(&bytes);
         let mut longer = Writer::default();
-        if kind != REPORT {
+        if kind != REPORT_KIND {
             list.expect_array(2).unwrap();
             longer.array(2);
             longer.uint(list.uint::<u32>().unwrap());
@@ -338,12 +338,12 @@ mod tests {
     }
 
     #[test]
-    fn record_size_limits_exclude_age() {
-        for kind in [REPORT, DEPARTURE, SUSPICION] {
-            check_size_limit(kind, 240);
+    fn age_field_does_not_count_toward_record_size_limit() {
+        for kind in [REPORT_KIND, DEPARTURE_KIND, SUSPICION_KIND] {
+            assert_size_limit(kind, 240);
         }
-        for kind in [METADATA, 4, u32::MAX] {
-            check_size_limit(kind, 600);
+        for kind in [METADATA_KIND, 4, u32::MAX] {
+            assert_size_limit(kind, 600);
         }
     }
 
@@ -355,7 +355,7 @@ mod tests {
             let body = Body(tail.into());
             assert!(encoded(0, Record::Report(Report { quick: body, ..report.clone() })).is_empty());
         }
-        for kind in REPORT..=SUSPICION {
+        for kind in REPORT_KIND..=SUSPICION_KIND {
             assert!(encoded(0, Record::Unknown(UnknownRecord { kind, id, version, body: Body::default() })).is_empty());
         }
     }

@@ -21,7 +21,7 @@ use crate::model::{
 };
 
 /// The size of a body that fits the longest report.
-pub const BODY_MAX: usize = 20;
+pub const BODY_BYTES_MAX: usize = 20;
 
 /// A typical report after a day of uptime.
 pub fn report() -> Report {
@@ -59,7 +59,7 @@ pub fn metadata_facts() -> HostFacts {
 }
 
 /// The same host as a client sees it.
-pub fn view() -> HostView {
+pub fn host_view() -> HostView {
     let (metadata, facts) = (metadata(), metadata_facts());
     HostView {
         id: metadata.id,
@@ -92,15 +92,15 @@ fn version() -> Version {
 }
 
 /// Numbers of every length on the wire.
-pub fn u32s() -> impl Strategy<Value = u32> {
+pub fn arbitrary_u32() -> impl Strategy<Value = u32> {
     (any::<u32>(), 0u32..32).prop_map(|(number, shift)| number >> shift)
 }
 
-pub fn u64s() -> impl Strategy<Value = u64> {
+pub fn arbitrary_u64() -> impl Strategy<Value = u64> {
     (any::<u64>(), 0u32..64).prop_map(|(number, shift)| number >> shift)
 }
 
-fn maybe<T: std::fmt::Debug>(strategy: impl Strategy<Value = T>) -> impl Strategy<Value = Option<T>> {
+fn arbitrary_option<T: std::fmt::Debug>(strategy: impl Strategy<Value = T>) -> impl Strategy<Value = Option<T>> {
     prop::option::weighted(0.8, strategy)
 }
 
@@ -108,12 +108,12 @@ pub fn ids() -> impl Strategy<Value = NodeId> {
     any::<[u8; 6]>().prop_map(NodeId::from_bytes)
 }
 
-pub fn ages() -> impl Strategy<Value = Age> {
-    u32s().prop_map(Age::from_hundredths)
+pub fn arbitrary_age() -> impl Strategy<Value = Age> {
+    arbitrary_u32().prop_map(Age::from_hundredths)
 }
 
 pub fn versions() -> impl Strategy<Value = Version> {
-    (u64s(), u32s()).prop_map(|(incarnation, sequence)| Version { incarnation, sequence })
+    (arbitrary_u64(), arbitrary_u32()).prop_map(|(incarnation, sequence)| Version { incarnation, sequence })
 }
 
 pub fn addresses() -> impl Strategy<Value = IpAddr> {
@@ -138,7 +138,7 @@ fn labels() -> impl Strategy<Value = Vec<Label>> {
 /// An item that a later version might add, written by an independent codec.
 pub fn items() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
-        u64s().prop_map(Value::from),
+        arbitrary_u64().prop_map(Value::from),
         i64::arbitrary().prop_map(Value::from),
         vec(any::<u8>(), 0..6).prop_map(Value::Bytes),
         "\\PC{0,4}".prop_map(Value::Text),
@@ -155,7 +155,7 @@ pub fn encode_items(items: &[Value]) -> Vec<u8> {
     bytes
 }
 
-pub fn bodies(max: usize) -> impl Strategy<Value = Body> {
+pub fn arbitrary_body(max: usize) -> impl Strategy<Value = Body> {
     let non_empty = vec(items(), 1..4).prop_map(move |mut items| {
         while encode_items(&items).len() > max {
             items.pop();
@@ -167,25 +167,29 @@ pub fn bodies(max: usize) -> impl Strategy<Value = Body> {
 
 /// Arbitrary metadata facts.
 fn arbitrary_metadata_facts() -> impl Strategy<Value = HostFacts> {
-    (maybe(0..=CORES_MAX), maybe(u32s()), maybe(u32s().prop_map(u64::from)), labels(), "[!-~]{0,12}").prop_map(
-        |(cores, memory_total_mib, uptime_seconds, labels, software)| HostFacts {
+    (
+        arbitrary_option(0..=CORES_MAX),
+        arbitrary_option(arbitrary_u32()),
+        arbitrary_option(arbitrary_u32().prop_map(u64::from)),
+        labels(),
+        "[!-~]{0,12}",
+    )
+        .prop_map(|(cores, memory_total_mib, uptime_seconds, labels, software)| HostFacts {
             cores,
             memory_total_mib,
             uptime_seconds,
             labels,
             software: software.into(),
             ..HostFacts::default()
-        },
-    )
+        })
 }
 
 pub fn metadata_records() -> impl Strategy<Value = HostMetadata> {
-    let identity = (names(), addresses(), 1..=PORT_MAX, u32s(), u64s(), vec(any::<u8>(), 0..=4));
+    let identity = (names(), addresses(), 1..=PORT_MAX, arbitrary_u32(), arbitrary_u64(), vec(any::<u8>(), 0..=4));
     let signed = (any::<([u8; 32], u32, [u8; 7])>(), signatures())
         .prop_map(|((key, base, anchor), signature)| Box::new(OriginProof { key, base, anchor, signature }));
     // Arbitrary facts of this or a later version.
-    let body =
-        prop_oneof![3 => arbitrary_metadata_facts().prop_map(|facts| facts.encode_metadata()), 1 => bodies(BODY_MAX)];
+    let body = prop_oneof![3 => arbitrary_metadata_facts().prop_map(|facts| facts.encode_metadata()), 1 => arbitrary_body(BODY_BYTES_MAX)];
     let interval = INTERVAL_MIN_HUNDREDTHS..=INTERVAL_MAX_HUNDREDTHS;
     let extra_addresses = btree_set(addresses(), 0..=NETWORK_ADDRESSES_MAX);
     (versions(), identity, any::<bool>(), interval, extra_addresses, prop::option::weighted(0.2, signed), body)
@@ -220,13 +224,13 @@ pub fn metadata_records() -> impl Strategy<Value = HostMetadata> {
         )
 }
 
-fn loads() -> impl Strategy<Value = Load> {
-    (maybe(u32s()), maybe(u32s()))
+fn arbitrary_load() -> impl Strategy<Value = Load> {
+    (arbitrary_option(arbitrary_u32()), arbitrary_option(arbitrary_u32()))
         .prop_map(|(load1_hundredths, memory_available_mib)| Load { load1_hundredths, memory_available_mib })
 }
 
 fn optional_facts() -> impl Strategy<Value = OptionalFacts> {
-    prop::collection::btree_map(u32s(), vec(any::<u8>(), 0..9), 0..4).prop_map(|facts| {
+    prop::collection::btree_map(arbitrary_u32(), vec(any::<u8>(), 0..9), 0..4).prop_map(|facts| {
         let mut optional = OptionalFacts::default();
         facts.iter().for_each(|(number, bytes)| optional.put(*number, bytes));
         optional
@@ -239,8 +243,8 @@ fn signatures() -> impl Strategy<Value = Signature> {
 
 pub fn records() -> impl Strategy<Value = Record> {
     let link = any::<([u8; 7], [u8; 2])>().prop_map(|(link, mac)| ChainLink { link, mac });
-    let body = prop_oneof![3 => loads().prop_map(Body::from), 1 => bodies(BODY_MAX)];
-    let report = (ids(), versions(), u32s(), any::<bool>(), prop::option::of(link), body).prop_map(
+    let body = prop_oneof![3 => arbitrary_load().prop_map(Body::from), 1 => arbitrary_body(BODY_BYTES_MAX)];
+    let report = (ids(), versions(), arbitrary_u32(), any::<bool>(), prop::option::of(link), body).prop_map(
         |(id, mut version, metadata_sequence, refuses_work, link, body)| {
             if link.is_some() {
                 version.incarnation = 0;
@@ -255,21 +259,22 @@ pub fn records() -> impl Strategy<Value = Record> {
             })
         },
     );
-    let departure = (ids(), versions(), prop::option::of(any::<[u8; 7]>()), bodies(BODY_MAX))
+    let departure = (ids(), versions(), prop::option::of(any::<[u8; 7]>()), arbitrary_body(BODY_BYTES_MAX))
         .prop_map(|(id, version, end, tail)| Record::Departure(Departure { id, version, end, tail }));
     let signature = prop::option::of(signatures().prop_map(Box::new));
-    let suspicion =
-        (ids(), versions(), ids(), signature, bodies(BODY_MAX)).prop_map(|(id, version, accuser, signature, tail)| {
+    let suspicion = (ids(), versions(), ids(), signature, arbitrary_body(BODY_BYTES_MAX)).prop_map(
+        |(id, version, accuser, signature, tail)| {
             Record::Suspicion(Suspicion { id, version, by: accuser, signature, tail })
-        });
-    let unknown = (4..u32::MAX, ids(), versions(), bodies(METADATA_MAX / 2))
+        },
+    );
+    let unknown = (4..u32::MAX, ids(), versions(), arbitrary_body(METADATA_MAX / 2))
         .prop_map(|(kind, id, version, body)| Record::Unknown(UnknownRecord { kind, id, version, body }));
     let metadata = metadata_records().prop_map(|metadata| Record::Card(Box::new(metadata)));
     prop_oneof![4 => report, 2 => metadata, 1 => departure, 1 => suspicion, 2 => unknown]
 }
 
 fn aged_records() -> impl Strategy<Value = Vec<Aged<Record>>> {
-    vec((ages(), records()).prop_map(|(age, value)| Aged { age, value }), 0..30)
+    vec((arbitrary_age(), records()).prop_map(|(age, value)| Aged { age, value }), 0..30)
 }
 
 pub fn known_versions() -> impl Strategy<Value = Vec<KnownVersion>> {
@@ -285,15 +290,15 @@ fn range_requests() -> impl Strategy<Value = Message> {
     })
 }
 
-fn claims() -> impl Strategy<Value = Claim> {
-    let claim = (u64s(), 0..=Claim::ALL, 0..=16u8, any::<bool>());
+fn arbitrary_claim() -> impl Strategy<Value = Claim> {
+    let claim = (arbitrary_u64(), 0..=Claim::ALL, 0..=16u8, any::<bool>());
     claim.prop_map(|(request, fitting, count, waits)| Claim { request, fitting, count, waits })
 }
 
 fn claim_answers() -> impl Strategy<Value = ClaimAnswer> {
     prop_oneof![
         (0..=Claim::ALL).prop_map(ClaimAnswer::Given),
-        u32s().prop_map(ClaimAnswer::NotNow),
+        arbitrary_u32().prop_map(ClaimAnswer::NotNow),
         Just(ClaimAnswer::Open),
     ]
 }
@@ -311,7 +316,7 @@ pub fn messages() -> impl Strategy<Value = Message> {
         range_requests(),
     ];
     let anti_entropy = prop_oneof![
-        (u64s(), any::<bool>()).prop_map(|(hash, confirm)| Message::CardHash { hash, confirm }),
+        (arbitrary_u64(), any::<bool>()).prop_map(|(hash, confirm)| Message::CardHash { hash, confirm }),
         Just(Message::Agree),
         Just(Message::Busy),
         vec(any::<u32>(), Message::BUCKETS).prop_map(|hashes| Message::Buckets { hashes }),
@@ -319,17 +324,17 @@ pub fn messages() -> impl Strategy<Value = Message> {
     let verdict = prop_oneof![Just(Verdict::Alive), Just(Verdict::Silent)];
     let control = prop_oneof![
         Just(Message::Heartbeat),
-        u32s().prop_map(|token| Message::Ping { token }),
-        u32s().prop_map(|token| Message::Pong { token }),
-        (u32s(), ids(), ages()).prop_map(|(token, suspect, silence)| Message::Inquire(Inquiry {
+        arbitrary_u32().prop_map(|token| Message::Ping { token }),
+        arbitrary_u32().prop_map(|token| Message::Pong { token }),
+        (arbitrary_u32(), ids(), arbitrary_age()).prop_map(|(token, suspect, silence)| Message::Inquire(Inquiry {
             token,
             suspect,
             silence
         })),
-        (u32s(), verdict).prop_map(|(token, verdict)| Message::Answer { token, verdict }),
+        (arbitrary_u32(), verdict).prop_map(|(token, verdict)| Message::Answer { token, verdict }),
         versions().prop_map(|version| Message::YourVersion { version }),
-        claims().prop_map(Message::Claim),
-        (u64s(), claim_answers()).prop_map(|(request, answer)| Message::Claimed { request, answer }),
+        arbitrary_claim().prop_map(Message::Claim),
+        (arbitrary_u64(), claim_answers()).prop_map(|(request, answer)| Message::Claimed { request, answer }),
         (any::<bool>(), vec(any::<u8>(), 0..900)).prop_map(|(is_request, bytes)| {
             let bytes = bytes.into();
             Message::Past(if is_request { BackfillMessage::Asked(bytes) } else { BackfillMessage::Told(bytes) })
@@ -338,11 +343,11 @@ pub fn messages() -> impl Strategy<Value = Message> {
     prop_oneof![2 => handover, 5 => lists, 2 => anti_entropy, 3 => control]
 }
 
-fn views() -> impl Strategy<Value = HostView> {
+fn arbitrary_host_view() -> impl Strategy<Value = HostView> {
     let states = [HostState::Fresh, HostState::Late, HostState::Suspect, HostState::Left, HostState::Dead];
     let state = prop::sample::select(states.to_vec());
-    let host_data = (metadata_records(), arbitrary_metadata_facts(), loads(), any::<bool>(), optional_facts());
-    (host_data, state, u64s(), u32s()).prop_map(
+    let host_data = (metadata_records(), arbitrary_metadata_facts(), arbitrary_load(), any::<bool>(), optional_facts());
+    (host_data, state, arbitrary_u64(), arbitrary_u32()).prop_map(
         |((metadata, facts, load, refuses_work, optional), state, age_hundredths, pending_hundredths)| HostView {
             id: metadata.id,
             name: metadata.name,
@@ -366,12 +371,9 @@ fn views() -> impl Strategy<Value = HostView> {
     )
 }
 
-fn statuses() -> impl Strategy<Value = DaemonStatus> {
-    let reject = ("[ -~]{0,20}", u64s(), maybe(addresses())).prop_map(|(reason, count, last_sender)| RejectCount {
-        reason,
-        count,
-        last_sender,
-    });
+fn arbitrary_status() -> impl Strategy<Value = DaemonStatus> {
+    let reject = ("[ -~]{0,20}", arbitrary_u64(), arbitrary_option(addresses()))
+        .prop_map(|(reason, count, last_sender)| RejectCount { reason, count, last_sender });
     let counts = any::<[u32; 5]>().prop_map(|[fresh, late, suspect, left, dead]| StateCounts {
         fresh,
         late,
@@ -379,7 +381,12 @@ fn statuses() -> impl Strategy<Value = DaemonStatus> {
         left,
         dead,
     });
-    let numbers = (any::<[u32; 3]>(), any::<[u64; 8]>(), [maybe(durations()), maybe(durations())], any::<[bool; 3]>());
+    let numbers = (
+        any::<[u32; 3]>(),
+        any::<[u64; 8]>(),
+        [arbitrary_option(arbitrary_duration()), arbitrary_option(arbitrary_duration())],
+        any::<[bool; 3]>(),
+    );
     (
         metadata_records(),
         "[!-~]{1,64}",
@@ -387,7 +394,7 @@ fn statuses() -> impl Strategy<Value = DaemonStatus> {
         counts,
         vec(reject, 0..9),
         vec(blocked_operations(), 0..4),
-        maybe("[ -~]{0,40}"),
+        arbitrary_option("[ -~]{0,40}"),
     )
         .prop_map(
             |(
@@ -432,26 +439,26 @@ fn statuses() -> impl Strategy<Value = DaemonStatus> {
 }
 
 /// Hundredths of a second that survive conversion to seconds, covering any daemon's lifetime.
-fn durations() -> impl Strategy<Value = u64> {
+fn arbitrary_duration() -> impl Strategy<Value = u64> {
     prop_oneof![0..100u64, 0..=1_u64 << 50]
 }
 
 fn blocked_operations() -> impl Strategy<Value = BlockedOperation> {
-    ("[ -~]{0,40}", durations())
+    ("[ -~]{0,40}", arbitrary_duration())
         .prop_map(|(description, since_hundredths)| BlockedOperation { what: description, since_hundredths })
 }
 
 pub fn requests() -> impl Strategy<Value = Request> {
     let placements = btree_set(ids(), 0..=PLACEMENTS_MAX).prop_flat_map(|ids| {
         let count = ids.len();
-        (Just(ids), vec(u32s(), count))
+        (Just(ids), vec(arbitrary_u32(), count))
     });
     prop_oneof![
         1 => Just(Request::Hosts),
         1 => Just(Request::Status),
         1 => Just(Request::Checkup),
-        1 => (ids(), claims()).prop_map(|(host, claim)| Request::Claim(host, claim)),
-        1 => prop_oneof![Just(HistoryQuery::Events), u32s().prop_map(HistoryQuery::Then), "[a-z]{1,9}".prop_map(|name| HistoryQuery::Host(name.parse().expect("a valid host name")))].prop_map(Request::History),
+        1 => (ids(), arbitrary_claim()).prop_map(|(host, claim)| Request::Claim(host, claim)),
+        1 => prop_oneof![Just(HistoryQuery::Events), arbitrary_u32().prop_map(HistoryQuery::Then), "[a-z]{1,9}".prop_map(|name| HistoryQuery::Host(name.parse().expect("a valid host name")))].prop_map(Request::History),
         2 => placements.prop_map(|(ids, counts)| {
             Request::Place(ids.into_iter().zip(counts).map(|(id, count)| Placement { id, count }).collect())
         }),
@@ -459,8 +466,15 @@ pub fn requests() -> impl Strategy<Value = Request> {
 }
 
 pub fn replies() -> impl Strategy<Value = Reply> {
-    let hosts = (ids(), u32s(), any::<bool>(), u64s(), vec(views(), 0..12), vec(blocked_operations(), 0..4)).prop_map(
-        |(local_id, interval_hundredths, isolated, up_seconds, mut hosts, blocked)| {
+    let hosts = (
+        ids(),
+        arbitrary_u32(),
+        any::<bool>(),
+        arbitrary_u64(),
+        vec(arbitrary_host_view(), 0..12),
+        vec(blocked_operations(), 0..4),
+    )
+        .prop_map(|(local_id, interval_hundredths, isolated, up_seconds, mut hosts, blocked)| {
             hosts.sort_by_key(|host| host.id);
             Reply::Hosts(HostTable {
                 own: local_id,
@@ -470,18 +484,17 @@ pub fn replies() -> impl Strategy<Value = Reply> {
                 hosts,
                 hanging: blocked,
             })
-        },
-    );
+        });
     prop_oneof![
         2 => hosts,
-        1 => statuses().prop_map(|status| Reply::Status(Box::new(status))),
+        1 => arbitrary_status().prop_map(|status| Reply::Status(Box::new(status))),
         1 => Just(Reply::Placed),
-        1 => checkups().prop_map(|checkup| Reply::Checkup(Box::new(checkup))),
+        1 => arbitrary_checkup().prop_map(|checkup| Reply::Checkup(Box::new(checkup))),
         1 => "[ -~]{0,80}".prop_map(Reply::Refused),
     ]
 }
 
-pub fn checkups() -> impl Strategy<Value = Checkup> {
+pub fn arbitrary_checkup() -> impl Strategy<Value = Checkup> {
     let file = || (vec(any::<u8>(), 0..40), any::<bool>());
     let files = (file(), file(), file(), file(), vec(any::<u8>(), 0..9), any::<bool>(), any::<bool>());
     let reach =
@@ -491,10 +504,10 @@ pub fn checkups() -> impl Strategy<Value = Checkup> {
         prop::sample::select(&[Answers, Own, NotAsked, Refuses, Silent, Unresolved][..])
     };
     let findings = (
-        vec((u32s(), u32s()), 0..3),
+        vec((arbitrary_u32(), arbitrary_u32()), 0..3),
         vec(reach(), 0..4),
         vec(("[ -~]{0,260}", state()), 0..4),
-        durations(),
+        arbitrary_duration(),
         prop::option::of(metadata_records().prop_map(|metadata| metadata.endpoint.address)),
     );
     (files, findings, metadata_records()).prop_map(
@@ -535,6 +548,6 @@ pub fn id(number: u64) -> NodeId {
 }
 
 /// Hosts with these ids and the highest versions.
-pub fn known_ids(ids: impl IntoIterator<Item = u64>) -> Vec<KnownVersion> {
+pub fn known_versions_for_ids(ids: impl IntoIterator<Item = u64>) -> Vec<KnownVersion> {
     ids.into_iter().map(|number| KnownVersion { id: id(number), version: Version::MAX }).collect()
 }

@@ -2,17 +2,17 @@
 
 use std::slice;
 
-use crate::model::cbor::{Writer, head_len};
+use crate::model::cbor::{Writer, header_len};
 
 /// Holds a typical report without reallocation.
-pub(super) const RECORD_CAPACITY: usize = 128;
+pub(super) const RECORD_BUFFER_BYTES: usize = 128;
 
 /// The same for a typical bundle.
-const PART_CAPACITY: usize = 512;
+const PART_BUFFER_BYTES: usize = 512;
 
 /// A part of a list.
 #[derive(Debug)]
-pub(super) struct Part {
+pub(super) struct EncodedListPart {
     /// Where in the list the next part begins.
     pub end: usize,
     /// This part as an array.
@@ -30,14 +30,19 @@ pub(super) struct ListFormat<T> {
 
 /// Splits `items`, in order, into one or more parts of at most `max_len` bytes. A single element that is longer is
 /// omitted.
-pub(super) fn split<T>(items: &[T], max_len: usize, list_format: ListFormat<T>) -> Vec<Part> {
-    let mut splitter =
-        Splitter { max_len, count: 0, written: Writer::with_capacity(PART_CAPACITY), processed: 0, parts: Vec::new() };
+pub(super) fn split<T>(items: &[T], max_len: usize, list_format: ListFormat<T>) -> Vec<EncodedListPart> {
+    let mut splitter = ListSplitter {
+        max_len,
+        count: 0,
+        written: Writer::with_capacity(PART_BUFFER_BYTES),
+        processed_item_count: 0,
+        parts: Vec::new(),
+    };
     for group in items.chunk_by(list_format.keep_together) {
         if !splitter.try_add(group, list_format.write) {
             for item in group {
                 if !splitter.try_add(slice::from_ref(item), list_format.write) {
-                    splitter.processed += 1;
+                    splitter.processed_item_count += 1;
                 }
             }
         }
@@ -46,44 +51,44 @@ pub(super) fn split<T>(items: &[T], max_len: usize, list_format: ListFormat<T>) 
     splitter.parts
 }
 
-struct Splitter {
+struct ListSplitter {
     max_len: usize,
     /// The elements of the current part, and their bytes.
     count: usize,
     written: Writer,
     /// The number of items processed.
-    processed: usize,
-    parts: Vec<Part>,
+    processed_item_count: usize,
+    parts: Vec<EncodedListPart>,
 }
 
-impl Splitter {
+impl ListSplitter {
     /// Adds all of `group` to one part. Returns false, adding nothing, if no part can hold it.
     fn try_add<T>(&mut self, group: &[T], write: fn(&mut Writer, &T)) -> bool {
-        let mut bytes = Writer::with_capacity(RECORD_CAPACITY);
+        let mut bytes = Writer::with_capacity(RECORD_BUFFER_BYTES);
         let mut count = 0;
         for item in group {
             let previous_len = bytes.len();
             write(&mut bytes, item);
             count += usize::from(bytes.len() > previous_len);
         }
-        if head_len(count) + bytes.len() > self.max_len {
+        if header_len(count) + bytes.len() > self.max_len {
             return false;
         }
-        if head_len(self.count + count) + self.written.len() + bytes.len() > self.max_len {
+        if header_len(self.count + count) + self.written.len() + bytes.len() > self.max_len {
             self.finish_part();
         }
         self.written.raw(bytes.as_bytes());
         self.count += count;
-        self.processed += group.len();
+        self.processed_item_count += group.len();
         true
     }
 
     /// Ends the current part.
     fn finish_part(&mut self) {
-        let mut array = Writer::with_capacity(head_len(self.count) + self.written.len());
+        let mut array = Writer::with_capacity(header_len(self.count) + self.written.len());
         array.array(self.count);
         array.raw(self.written.as_bytes());
-        self.parts.push(Part { end: self.processed, array: array.into_bytes() });
+        self.parts.push(EncodedListPart { end: self.processed_item_count, array: array.into_bytes() });
         self.count = 0;
         self.written.clear();
     }

@@ -9,15 +9,15 @@ use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
 
 /// Fields of the reply.
-pub(super) const FIELDS: usize = 6;
+pub(super) const TABLE_FIELD_COUNT: usize = 6;
 
 /// The field counts of a row and of a blocked operation.
-const ROW_FIELDS: usize = 17;
-const BLOCKED_OPERATION_FIELDS: usize = 2;
+const ROW_FIELD_COUNT: usize = 17;
+const BLOCKED_OPERATION_FIELD_COUNT: usize = 2;
 
 /// The first release (e0050a6) sends a prefix of the reply's fields and of each row's.
-pub(super) const FIRST_RELEASE_FIELDS: usize = 5;
-const FIRST_RELEASE_ROW_FIELDS: usize = 15;
+pub(super) const FIRST_RELEASE_FIELD_COUNT: usize = 5;
+const FIRST_RELEASE_ROW_FIELD_COUNT: usize = 15;
 
 pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl Fn(&mut Writer, &H)) {
     out.id(table.own);
@@ -30,12 +30,12 @@ pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl F
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
-    let table = read_hosts(reader, |reader| reader.row(ROW_FIELDS, read_row))?;
+    let table = read_hosts(reader, |reader| reader.extensible_array(ROW_FIELD_COUNT, read_row))?;
     Ok(HostTable { hanging: read_blocked_operations(reader)?, ..table })
 }
 
-pub(super) fn read_first_release(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
-    read_hosts(reader, |reader| reader.row(FIRST_RELEASE_ROW_FIELDS, read_base_row))
+pub(super) fn read_first_release_table(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
+    read_hosts(reader, |reader| reader.extensible_array(FIRST_RELEASE_ROW_FIELD_COUNT, read_base_row))
 }
 
 fn read_hosts<'a>(
@@ -57,7 +57,7 @@ fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
     let operations = &operations[..operations.len().min(BLOCKED_OPERATIONS_MAX)];
     out.array(operations.len());
     for operation in operations {
-        out.array(BLOCKED_OPERATION_FIELDS);
+        out.array(BLOCKED_OPERATION_FIELD_COUNT);
         out.plain_text(&operation.what, BLOCKED_DESCRIPTION_MAX);
         out.uint(operation.since_hundredths);
     }
@@ -70,7 +70,7 @@ fn read_blocked_operations(reader: &mut Reader<'_>) -> Result<Vec<BlockedOperati
             since_hundredths: reader.uint()?,
         })
     };
-    reader.list(BLOCKED_OPERATIONS_MAX, |reader| reader.row(BLOCKED_OPERATION_FIELDS, read))
+    reader.list(BLOCKED_OPERATIONS_MAX, |reader| reader.extensible_array(BLOCKED_OPERATION_FIELD_COUNT, read))
 }
 
 /// A host's encoded row without its time-dependent values. It is encoded once and copied for each client.
@@ -78,12 +78,12 @@ fn read_blocked_operations(reader: &mut Reader<'_>) -> Result<Vec<BlockedOperati
 pub struct EncodedRow {
     bytes: Box<[u8]>,
     /// The offsets at which the age, the pending load and the uptime are inserted.
-    insert_offsets: [usize; 3],
+    changing_field_offsets: [usize; 3],
 }
 
 /// A row with its current values.
 #[derive(Clone, Copy, Debug)]
-pub struct CurrentRow<'a> {
+pub struct RowWithCurrentValues<'a> {
     /// The values that do not depend on time.
     pub encoded: &'a EncodedRow,
     /// As in [`HostView::age_hundredths`].
@@ -99,7 +99,7 @@ impl EncodedRow {
     #[must_use]
     pub fn new(host: &HostView) -> Self {
         let mut out = Writer::default();
-        out.array(ROW_FIELDS);
+        out.array(ROW_FIELD_COUNT);
         out.id(host.id);
         out.text(host.name.as_str());
         let extra_addresses = host.addresses.iter().filter(|address| **address != host.address);
@@ -121,7 +121,7 @@ impl EncodedRow {
         out.bool(host.not_offered);
         // Omit the array around each entry, so that a row is no longer than the metadata and report.
         write_optional_facts(&mut out, &host.further);
-        Self { bytes: out.into_bytes().into(), insert_offsets: [age, pending, uptime] }
+        Self { bytes: out.into_bytes().into(), changing_field_offsets: [age, pending, uptime] }
     }
 }
 
@@ -133,14 +133,14 @@ impl EncodedRow {
     }
 }
 
-impl CurrentRow<'_> {
+impl RowWithCurrentValues<'_> {
     /// An upper bound on the length, including the three inserted numbers.
     pub(super) fn max_len(&self) -> usize {
         self.encoded.bytes.len() + 3 * 9
     }
 
     pub(super) fn write(&self, out: &mut Writer) {
-        let EncodedRow { bytes, insert_offsets: [age, pending, uptime] } = self.encoded;
+        let EncodedRow { bytes, changing_field_offsets: [age, pending, uptime] } = self.encoded;
         out.raw(&bytes[..*age]);
         out.uint(self.age_hundredths);
         out.raw(&bytes[*age..*pending]);
@@ -153,7 +153,8 @@ impl CurrentRow<'_> {
 
 pub(super) fn write_row(out: &mut Writer, host: &HostView) {
     let HostView { age_hundredths, pending_hundredths, uptime_seconds, .. } = *host;
-    CurrentRow { encoded: &EncodedRow::new(host), age_hundredths, pending_hundredths, uptime_seconds }.write(out);
+    RowWithCurrentValues { encoded: &EncodedRow::new(host), age_hundredths, pending_hundredths, uptime_seconds }
+        .write(out);
 }
 
 fn read_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {

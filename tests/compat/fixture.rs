@@ -125,7 +125,7 @@ pub fn from_hex(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn comparison_accepts_only_additions() {
+fn fixture_check_allows_additions_but_not_removals() {
     let mut flags = crate::flags::all();
     flags.remove("peermon query --json");
     assert!(check("flags.txt", &flags).unwrap_err().contains("peermon query --json"));

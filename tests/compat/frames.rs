@@ -92,7 +92,7 @@ pub fn send(socket: &Path, request: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn frames_keep_their_fields() {
+fn frames_keep_all_fields_of_past_versions() {
     for Exchange { command, request, reply } in fixture::releases().flat_map(|release| exchanges(&release)) {
         let new_request = encode_request(&decode_request(&request[4..]).expect(&command));
         let new_reply = encode_reply(&decode_reply(&reply[4..]).expect(&command));
@@ -103,7 +103,7 @@ fn frames_keep_their_fields() {
 }
 
 #[test]
-fn daemon_serves_released_requests() {
+fn daemon_serves_requests_of_past_versions() {
     let host = Host::running();
     for Exchange { command, request, reply } in fixture::releases().flat_map(|release| exchanges(&release)) {
         // Whether the rate limit refuses a request depends on timing.
@@ -120,7 +120,7 @@ fn daemon_serves_released_requests() {
 }
 
 #[test]
-fn released_holders_reserve_and_release() {
+fn past_version_clients_can_reserve_and_free_gpus() {
     for release in fixture::releases_with_jobs() {
         let host = Host::running();
         let exchanges = exchanges(&release);
@@ -143,7 +143,7 @@ fn released_holders_reserve_and_release() {
 }
 
 #[test]
-fn daemon_notifies_released_subscribers() {
+fn daemon_notifies_subscribers_of_past_versions() {
     for release in fixture::releases_with_jobs() {
         let host = Host::running();
         let exchanges = exchanges(&release);
@@ -164,7 +164,7 @@ fn daemon_notifies_released_subscribers() {
 }
 
 #[test]
-fn released_replies_print_same_values() {
+fn replies_of_past_versions_print_same_values() {
     for release in fixture::releases() {
         for (command, file) in PRINTED {
             let exchange = exchanges(&release).into_iter().find(|exchange| exchange.command == *command).unwrap();
@@ -177,7 +177,7 @@ fn released_replies_print_same_values() {
 }
 
 #[test]
-fn client_recognises_unknown_request_refusals() {
+fn client_recognises_unknown_request_error_replies() {
     let host = Host::running();
     let released = fixture::releases().map(|release| from_hex(&fixture::read(&release.join("unknown-request.hex"))));
     for refusal in released.chain([send(&host.socket(), UNKNOWN_REQUEST)]) {

@@ -50,7 +50,7 @@ fn encodings(host: &Host) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn daemon_keeps_released_encodings() {
+fn daemon_encodes_gpu_facts_like_past_versions() {
     let (_job, host) = start();
     for release in fixture::releases_with_jobs() {
         let old = fixture::read(&release.join("gpu-facts.txt"));
@@ -62,7 +62,7 @@ fn daemon_keeps_released_encodings() {
 }
 
 #[test]
-fn client_decodes_released_facts() {
+fn client_decodes_gpu_facts_of_past_versions() {
     for release in fixture::releases_with_jobs() {
         let table = from_hex(&fixture::read(&release.join("gpu-table.hex")));
         let new = run_against(&FakeDaemon::with_behavior(Behavior::Bytes(table)), "gpus --json");

@@ -248,7 +248,7 @@ fn check_each(check: fn(&Scenario, &Recording, &str)) {
 }
 
 #[test]
-fn supervisor_serves_released_callers() {
+fn job_supervisor_serves_clients_of_past_versions() {
     check_each(|scenario, old, _| {
         // The result would depend on whether a user is at the console of this machine.
         if scenario.name == CONSOLE {
@@ -281,7 +281,7 @@ fn supervisor_serves_released_callers() {
 }
 
 #[test]
-fn caller_drives_released_supervisors() {
+fn job_client_works_with_supervisors_of_past_versions() {
     check_each(|scenario, old, protocol| {
         let host = start_host(scenario, "");
         let (greeting, reports) = split_greeting(&old.reports);
@@ -310,7 +310,7 @@ fn caller_drives_released_supervisors() {
 }
 
 #[test]
-fn hold_protocol_lists_released_versions() {
+fn hold_command_lists_all_past_protocol_versions() {
     let current = host::stopped().stdout("hold protocol");
     for release in fixture::releases_with_jobs() {
         for version in fixture::read(&release.join("hold-protocol.txt")).split_whitespace() {
@@ -332,7 +332,7 @@ fn shell_arguments() -> String {
 const TICKET: usize = 3;
 
 #[test]
-fn caller_writes_released_tickets() {
+fn job_client_writes_tickets_in_past_version_format() {
     let parse = |text: &str| {
         let lines: Vec<&str> = text.lines().collect();
         let mut ticket: Value = serde_json::from_str(lines[TICKET]).unwrap();
@@ -346,7 +346,7 @@ fn caller_writes_released_tickets() {
 }
 
 #[test]
-fn hold_shell_accepts_released_tickets() {
+fn hold_command_accepts_job_tickets_of_past_versions() {
     for release in fixture::releases_with_jobs() {
         let host = start_host(&SCENARIOS[1], "");
         let text = fixture::read(&release.join("hold-shell.txt"));

@@ -20,12 +20,12 @@ use std::path::PathBuf;
 use support::{command, fake_daemon, skip};
 
 #[test]
-fn released_commands_and_flags_exist() {
+fn commands_and_flags_of_past_versions_still_exist() {
     fixture::check("flags.txt", &flags::all()).unwrap();
 }
 
 #[test]
-fn released_python_program_runs() {
+fn python_program_for_past_versions_still_runs() {
     let host = host::Host::running();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/python_api.py");
     let socket = host.socket();
@@ -35,7 +35,7 @@ fn released_python_program_runs() {
 }
 
 #[test]
-fn released_dask_api_exists() {
+fn dask_api_of_past_versions_still_exists() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/dask_api.py");
     let Some(outcome) = support::python::run_python(&command::Sandbox::new(), &[script], &[]) else { return };
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);

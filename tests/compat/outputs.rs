@@ -62,7 +62,7 @@ const ROUTES: &[&str] = &[
 ];
 
 #[test]
-fn machine_readable_output_keeps_its_shape() {
+fn machine_readable_output_keeps_its_schema() {
     let (_server, host) = start();
     eventually(|| fixture::check("outputs.txt", &observe(&host)));
 }

@@ -68,7 +68,7 @@ fn recorded() -> Vec<Vec<String>> {
 }
 
 #[test]
-fn connect_writes_released_records() {
+fn connect_command_saves_host_in_past_version_format() {
     let host = start();
     let address = host.client().status().unwrap().address.to_string();
     for old in recorded() {
@@ -80,7 +80,7 @@ fn connect_writes_released_records() {
 }
 
 #[test]
-fn connect_follows_released_records() {
+fn connect_command_uses_host_saved_by_past_versions() {
     // The daemon does not know the recorded host, so only the record can lead to its address.
     let mut host = host::stopped();
     host.write(".config/peermon/peermon.toml", "[pool.big]\nwhere = \"cores >= 2\"\n");

@@ -55,7 +55,7 @@ fn host_with(release: &Path, files: &[StoredFile]) -> Host {
 }
 
 #[test]
-fn released_settings_load() {
+fn settings_of_past_versions_load() {
     for release in fixture::releases() {
         let host = host_with(&release, &[SETTINGS]);
         host.stdout("settings check --user");
@@ -67,7 +67,7 @@ fn released_settings_load() {
 }
 
 #[test]
-fn released_key_and_drain_load() {
+fn key_and_drain_files_of_past_versions_load() {
     for release in fixture::releases() {
         let mut host = host_with(&release, &[KEY, DRAIN]);
         host.start("node1");
@@ -77,7 +77,7 @@ fn released_key_and_drain_load() {
 }
 
 #[test]
-fn released_history_loads() {
+fn history_files_of_past_versions_load() {
     for release in fixture::releases() {
         // History expires after a day, so set its timestamp to now. The payload is unchanged.
         let mut file: ciborium::Value = ciborium::from_reader(&*fs::read(release.join(HISTORY.0)).unwrap()).unwrap();
@@ -106,7 +106,7 @@ fn history(output: &str) -> String {
 }
 
 #[test]
-fn released_network_state_loads() {
+fn network_state_of_past_versions_loads() {
     for release in fixture::releases() {
         let host = host_with(&release, &[NETWORK]);
         assert_eq!(host.stdout("net hosts"), "192.0.2.1\n");

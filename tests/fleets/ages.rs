@@ -11,19 +11,19 @@ fn check_rows(fleet: &mut Fleet, duration: f64, case: &str) {
     let end = fleet.elapsed() + seconds(duration);
     while fleet.elapsed() < end {
         fleet.run(seconds(0.02));
-        let incorrect = fleet.incorrect_rows(seconds(0.005));
+        let incorrect = fleet.find_row_age_or_origin_errors(seconds(0.005));
         assert!(incorrect.is_empty(), "{case}, after {:?}: {incorrect:?}", fleet.elapsed());
     }
 }
 
 fn numbered_fleet(seed: u64, hosts: usize, interval: f64) -> Fleet {
-    let mut fleet = Fleet::new(seed).interval(seconds(interval)).with_tagged_samples().hosts(hosts);
+    let mut fleet = Fleet::new(seed).interval(seconds(interval)).with_sample_origin_tracking().hosts(hosts);
     converge(&mut fleet);
     fleet
 }
 
 #[test]
-fn rows_never_understate_age_or_mix_hosts() {
+fn table_rows_never_understate_age_or_mix_host_data() {
     for (hosts, interval) in [(3, 20.0), (20, 20.0), (30, 5.0)] {
         let case = |phase: &str| format!("{hosts} hosts, T = {interval} s, {phase}");
         let mut fleet = numbered_fleet(71, hosts, interval);
@@ -45,9 +45,9 @@ fn rows_never_understate_age_or_mix_hosts() {
         check_rows(&mut fleet, 10.0, &case("another machine takes its address"));
         fleet.step_wall_clock(1, 3_600);
         check_rows(&mut fleet, 5.0, &case("a wall clock jumped"));
-        fleet.move_host(1);
+        fleet.change_host_address(1);
         check_rows(&mut fleet, 5.0, &case("a host moved"));
-        fleet.set_loss(30);
+        fleet.set_packet_loss(30);
         check_rows(&mut fleet, interval, &case("30 % loss"));
     }
 }

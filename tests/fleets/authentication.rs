@@ -117,7 +117,7 @@ fn forged_or_altered_reports_are_rejected() {
 }
 
 #[test]
-fn inflated_age_does_not_suppress_new_report() {
+fn forged_report_age_does_not_suppress_new_report() {
     const INTERVAL: f64 = 5.0;
     let mut fleet = converged_fleet(404, 40, INTERVAL, 0);
     let id = fleet.id(VICTIM);
@@ -156,7 +156,7 @@ fn forged_departure_is_rejected() {
 }
 
 #[test]
-fn false_suspicions_exclude_no_host() {
+fn false_suspicions_do_not_exclude_live_hosts() {
     for (hosts, interval) in [(20, 1.0), (20, 20.0), (40, 5.0), (100, 20.0)] {
         check_no_effect(hosts, interval, 10.0, "suspicions", |fleet, _| {
             let others = fleet.live_hosts().filter(|host| *host != ATTACKER);
@@ -166,7 +166,7 @@ fn false_suspicions_exclude_no_host() {
 }
 
 #[test]
-fn colluding_accusers_exclude_no_host() {
+fn colluding_peers_cannot_get_live_host_excluded() {
     check_no_effect(30, 5.0, 10.0, "suspicions of three", |fleet, _| {
         let attackers = [ATTACKER, ATTACKER + 1, ATTACKER + 2];
         let accusations = |attacker: usize| {
@@ -203,7 +203,7 @@ fn available_time_after_kill(seed: u64, hosts: usize, interval: f64, delay: f64)
     }
     // Make the victim produce a report that only the attacker receives, by claiming that a peer is silent.
     for other in (0..hosts).filter(|other| ![ATTACKER, VICTIM].contains(other)) {
-        fleet.block(VICTIM, other);
+        fleet.block_one_way(VICTIM, other);
     }
     let (other_id, (_, before)) = (fleet.id(VICTIM + 1), victim_records(&fleet));
     while victim_records(&fleet).1.version == before.version {
@@ -224,8 +224,11 @@ fn available_time_after_kill(seed: u64, hosts: usize, interval: f64, delay: f64)
             .broadcast_raw(ATTACKER, &Message::Bundle { records: records.clone() });
         for _ in 0..5 {
             fleet.run(seconds(0.1));
-            available_for =
-                if fleet.count_listing_as_available(id) > 0 { fleet.elapsed() - killed_at } else { available_for };
+            available_for = if fleet.count_observers_seeing_available(id) > 0 {
+                fleet.elapsed() - killed_at
+            } else {
+                available_for
+            };
         }
     }
     available_for
@@ -243,7 +246,7 @@ fn withheld_reports_cannot_keep_killed_host_alive() {
 }
 
 #[test]
-fn false_witness_cannot_keep_crashed_host_alive() {
+fn lying_peer_cannot_keep_crashed_host_available() {
     for (hosts, interval, seed) in (3..=6).flat_map(|hosts| [1.0, 5.0, 20.0].map(|interval| (hosts, interval, 410))) {
         let mut fleet = converged_fleet(seed, hosts, interval, 0);
         let (attacker, victim) = (0, hosts - 1);
@@ -261,7 +264,7 @@ fn tampering_relay_is_detected_at_next_report() {
     let mut fleet = converged_fleet(403, 60, 5.0, 0);
     fleet.forge_idle_reports(ATTACKER).run_rounds(4);
     let attacker = fleet.member(ATTACKER).unwrap().address.ip();
-    let detections: Vec<_> = (0..60).filter_map(|observer| fleet.forgeries(observer)).collect();
+    let detections: Vec<_> = (0..60).filter_map(|observer| fleet.forged_record_stats(observer)).collect();
     assert!(
         detections.len() >= 5 && detections.iter().all(|(count, source)| *count > 3 && *source == attacker),
         "{detections:?}"

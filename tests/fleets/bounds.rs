@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use peermon::cluster::session::{Keyring, Reject, Session};
+use peermon::cluster::session::{Keyring, RejectReason, Session};
 use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{
     Aged, Destination, Endpoint, Message, NetworkList, Record, SessionId, Timestamp, Urgency, Version,
@@ -28,7 +28,7 @@ impl Attacker {
 
     /// An attacker that sends to all members in `session`, with this source address.
     fn in_session(fleet: &Fleet, session: SessionId, source: SocketAddr) -> Self {
-        let keys = Keyring::open("peermon");
+        let keys = Keyring::for_open_network("peermon");
         let mut session = Session::new(Self::now(fleet), "peermon", keys, NetworkList::default(), 1_200, session);
         for member in fleet.live_hosts().filter_map(|host| fleet.member(host)) {
             session.add_member(Self::now(fleet), member);
@@ -77,14 +77,14 @@ fn check_recovers_from_exhaustion(hosts: usize, interval: f64, label: &str, atta
     fleet.run(seconds(10.0));
     let survey = fleet.survey(seconds(60.0_f64.max(8.0 * interval)), seconds(0.5));
     assert_eq!((survey.missing, survey.dead), (0, 0), "{case}: of {} samples", survey.samples);
-    let before = fleet.rejects().get(&Reject::Replay).copied().unwrap_or_default();
+    let before = fleet.rejects().get(&RejectReason::Replay).copied().unwrap_or_default();
     fleet.run_rounds(2);
-    let rejected = fleet.rejects().get(&Reject::Replay).copied().unwrap_or_default() - before;
+    let rejected = fleet.rejects().get(&RejectReason::Replay).copied().unwrap_or_default() - before;
     assert_eq!(rejected, 0, "{case}: datagrams are still rejected as replays");
 }
 
 #[test]
-fn recovers_from_counter_exhaustion_in_10_seconds() {
+fn host_recovers_from_exhausted_counter_in_10_seconds() {
     for interval in [0.5, 5.0, 20.0] {
         let others = |fleet: &Fleet| (0..fleet.len()).filter(|receiver| *receiver != 3).collect::<Vec<_>>();
         check_recovers_from_exhaustion(10, interval, "one host", |fleet| {
@@ -119,16 +119,16 @@ fn session_renewal_is_rate_limited_under_attack() {
     }
     sessions.dedup();
     assert!((4..=13).contains(&sessions.len()), "{} sessions in a minute", sessions.len());
-    let notifications = fleet.rejects().get(&Reject::Overtaken).copied().unwrap_or_default();
+    let notifications = fleet.rejects().get(&RejectReason::Overtaken).copied().unwrap_or_default();
     assert!(notifications >= 10, "notified {notifications} times");
 }
 
 #[test]
 fn replayed_datagrams_cause_no_session_renewal() {
     let mut fleet = converged_fleet(303, 10, 0.2, 0);
-    fleet.capture();
+    fleet.start_packet_capture();
     fleet.run(seconds(2.0));
-    let captured = fleet.take_captured();
+    let captured = fleet.take_captured_datagrams();
     let before: Vec<_> = (0..10).map(|host| fleet.member(host).unwrap().session).collect();
     // Wait until the captured counters have fallen below the replay windows.
     fleet.run(seconds(200.0));
@@ -138,7 +138,7 @@ fn replayed_datagrams_cause_no_session_renewal() {
     }
     fleet.run(seconds(10.0));
     assert!((0..10).all(|host| fleet.member(host).unwrap().session == before[host]));
-    assert_eq!(fleet.rejects().get(&Reject::Overtaken), None);
+    assert_eq!(fleet.rejects().get(&RejectReason::Overtaken), None);
     fleet.assert_converged();
 }
 
@@ -194,7 +194,7 @@ fn check_forged_metadata(
     let case = format!("{label}, T = {interval} s");
     fleet.run(seconds(2.0));
     assert!(all_metadata_is_genuine(&fleet), "{case}: after 2 s");
-    let decrypt_failures = |fleet: &Fleet| fleet.rejects().get(&Reject::DoesNotOpen).copied().unwrap_or_default();
+    let decrypt_failures = |fleet: &Fleet| fleet.rejects().get(&RejectReason::DoesNotOpen).copied().unwrap_or_default();
     let before = decrypt_failures(&fleet);
     let survey = fleet.survey(seconds(60.0), seconds(1.0));
     assert_eq!((survey.missing, survey.dead), (0, 0), "{case}");
@@ -226,7 +226,7 @@ fn invented_hosts_at(endpoint: Endpoint, version: Version) -> Vec<Aged<Record>> 
 }
 
 #[test]
-fn returning_host_reclaims_address_from_invented_hosts() {
+fn returning_host_reclaims_address_from_fake_hosts() {
     for attack_continues in [false, true] {
         let mut fleet = converged_fleet(305, 10, 5.0, 0);
         let (endpoint, id) = (endpoint_of(&fleet, 7), fleet.id(7));
@@ -264,7 +264,7 @@ fn returning_host_reclaims_address_from_invented_hosts() {
 }
 
 #[test]
-fn forged_version_never_duplicates_a_row() {
+fn forged_version_never_duplicates_a_host_entry() {
     let year = 365 * 86_400;
     for incarnation in [u64::MAX, 1_800_000_000 + 2 * year, 1_800_000_000 + year, 1_800_000_000 + year / 2] {
         let mut fleet = converged_fleet(306, 20, 5.0, 0);
@@ -334,7 +334,7 @@ fn traffic_to_unverified_address_is_not_amplified() {
         let mut attacker = Attacker::in_session(&fleet, session, SocketAddr::from(([10, 200, 0, 1], 1289)));
         let ids: Vec<_> = (0..10).map(|host| fleet.id(host)).collect();
         let (mut version, mut attacker_bytes) = (next_incarnation(&fleet), 0);
-        fleet.capture();
+        fleet.start_packet_capture();
         for _ in 0..500 {
             version.sequence += 1;
             let mut records = forged_records(endpoint, version, interval, 0.0);
@@ -347,7 +347,7 @@ fn traffic_to_unverified_address_is_not_amplified() {
             fleet.run(seconds(0.02));
         }
         fleet.run(seconds(60.0));
-        let captured = fleet.take_captured();
+        let captured = fleet.take_captured_datagrams();
         let victim_bytes: usize = captured.iter().filter(|sent| sent.to == victim).map(|sent| sent.bytes.len()).sum();
         assert!(victim_bytes <= attacker_bytes, "T = {interval} s: {victim_bytes} bytes for {attacker_bytes}");
     }

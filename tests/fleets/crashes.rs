@@ -10,7 +10,7 @@ use crate::fleet_ext::FleetExt;
 
 /// Runs until no host lists `id` as available.
 fn run_until_excluded(fleet: &mut Fleet, id: NodeId, limit: f64) -> Option<Duration> {
-    fleet.run_until(seconds(limit), POLL_INTERVAL, |fleet| fleet.count_listing_as_available(id) == 0)
+    fleet.run_until(seconds(limit), POLL_INTERVAL, |fleet| fleet.count_observers_seeing_available(id) == 0)
 }
 
 #[track_caller]
@@ -24,7 +24,11 @@ fn check_excluded(hosts: usize, interval: f64, seed: u64, limit: f64, take_down:
     assert!(elapsed.is_some(), "{hosts} hosts, T = {interval} s, seed {seed}: still available after {limit} s");
     // The host must not reappear.
     fleet.run_rounds(8);
-    assert_eq!(fleet.count_listing_as_available(id), 0, "{hosts} hosts, T = {interval} s, seed {seed}: reappeared");
+    assert_eq!(
+        fleet.count_observers_seeing_available(id),
+        0,
+        "{hosts} hosts, T = {interval} s, seed {seed}: reappeared"
+    );
     fleet.assert_converged();
 }
 
@@ -64,7 +68,7 @@ fn departed_host_is_excluded_within_2_seconds() {
 #[test]
 fn departure_right_after_joining_is_announced() {
     for seed in 1..=30 {
-        let mut fleet = Fleet::new(seed).start_within(seconds(0.01)).hosts(2);
+        let mut fleet = Fleet::new(seed).start_time_spread(seconds(0.01)).hosts(2);
         fleet.run_until(seconds(5.0), seconds(0.001), |fleet| fleet.live_hosts().count() == 2 && fleet.is_converged());
         let id = fleet.id(1);
         fleet.leave(1).run(POLL_INTERVAL);
@@ -82,11 +86,11 @@ fn mass_crash_is_detected_despite_packet_loss() {
             fleet.crash(9 + nth * 10);
         });
         fleet.run(seconds(6.0));
-        let pairs: usize = crashed.iter().map(|id| fleet.count_listing_as_available(*id)).sum();
+        let pairs: usize = crashed.iter().map(|id| fleet.count_observers_seeing_available(*id)).sum();
         assert!(pairs * 1_000 <= 5 * 10 * 90, "seed {seed}: {pairs} pairs after 6 s");
         fleet.run(seconds(24.0));
         assert!(
-            crashed.iter().all(|id| fleet.count_listing_as_available(*id) == 0),
+            crashed.iter().all(|id| fleet.count_observers_seeing_available(*id) == 0),
             "seed {seed}: still available after 6 T"
         );
         fleet.assert_converged();
@@ -94,7 +98,7 @@ fn mass_crash_is_detected_despite_packet_loss() {
 }
 
 #[test]
-fn mass_crash_excludes_no_live_host() {
+fn live_hosts_stay_available_after_mass_crash() {
     let mut fleet = converged_fleet(4, 60, 5.0, 0);
     (0..20).for_each(|nth| {
         fleet.kill(nth * 3);
@@ -113,7 +117,7 @@ fn ring_order(fleet: &Fleet) -> Vec<usize> {
 }
 
 #[test]
-fn crash_is_detected_when_all_watchers_crash_too() {
+fn crash_is_detected_when_monitoring_peers_also_crash() {
     for seed in 1..=4 {
         let mut fleet = converged_fleet(seed, 40, 20.0, 0);
         let ring = ring_order(&fleet);
@@ -126,7 +130,7 @@ fn crash_is_detected_when_all_watchers_crash_too() {
 }
 
 #[test]
-fn crash_is_detected_when_watchers_missed_last_reports() {
+fn crash_is_detected_when_monitors_missed_last_reports() {
     let mut fleet = converged_fleet(5, 40, 20.0, 0);
     let ring = ring_order(&fleet);
     let (victim, relay, id) = (ring[0], ring[39], fleet.id(ring[0]));
@@ -138,11 +142,11 @@ fn crash_is_detected_when_watchers_missed_last_reports() {
     for host in &ring[20..] {
         fleet.move_to_partition(*host, 1);
     }
-    fleet.crash(victim).broadcast_raw(relay, &Message::Bundle { records }).run(seconds(0.005)).heal();
+    fleet.crash(victim).broadcast_raw(relay, &Message::Bundle { records }).run(seconds(0.005)).heal_network();
     assert!(
         run_until_excluded(&mut fleet, id, 6.0).is_some(),
         "still listed by {}",
-        fleet.count_listing_as_available(id)
+        fleet.count_observers_seeing_available(id)
     );
 }
 

@@ -13,7 +13,7 @@ fn check_partition_heals(hosts: usize, part: usize, interval: f64, rounds: u32) 
     let mut fleet = converged_fleet(31, hosts, interval, 0);
     fleet.partition(part).run_rounds(rounds);
     let limit = 2.0 * interval + 5.0;
-    fleet.heal();
+    fleet.heal_network();
     let elapsed = fleet.run_until(seconds(limit), POLL_INTERVAL, Fleet::is_converged);
     assert!(elapsed.is_some(), "{hosts} split at {part} for {rounds} T: {} pairs missing", fleet.missing_pairs());
     fleet.run_rounds(4);
@@ -38,7 +38,7 @@ fn converges_after_day_long_partition() {
 }
 
 #[test]
-fn isolated_host_reports_it_and_suspects_no_peer() {
+fn isolated_host_reports_isolation_and_suspects_no_peer() {
     let mut fleet = converged_fleet(41, 30, 5.0, 0);
     let start = fleet.elapsed();
     fleet.drop_inbound(9).run(seconds(14.0));
@@ -49,16 +49,16 @@ fn isolated_host_reports_it_and_suspects_no_peer() {
     for observer in (0..30).filter(|observer| *observer != 9) {
         assert!((0..30).filter(|peer| *peer != 9).all(|peer| fleet.lists_as_available(observer, fleet.id(peer))));
     }
-    fleet.heal();
+    fleet.heal_network();
     fleet.run(seconds(15.0));
     fleet.assert_converged();
     assert!(fleet.summary(9).is_some_and(|summary| !summary.isolated));
 }
 
 #[test]
-fn one_way_links_exclude_no_host() {
+fn hosts_stay_available_despite_one_way_links() {
     let mut fleet = converged_fleet(42, 30, 5.0, 0);
-    fleet.block(3, 4).block(5, 6).block(7, 8);
+    fleet.block_one_way(3, 4).block_one_way(5, 6).block_one_way(7, 8);
     let survey = fleet.survey(seconds(100.0), seconds(1.0));
     assert_eq!(survey.missing, 0);
 }
@@ -86,7 +86,7 @@ fn resumed_process_raises_no_suspicions() {
 }
 
 #[test]
-fn restored_snapshot_rejoins_within_2_rounds() {
+fn host_restored_from_snapshot_rejoins_in_2_intervals() {
     for age in [8.0, 30.0, 600.0, 7_200.0] {
         let mut fleet = converged_fleet(45, 12, 5.0, 0);
         let snapshot = fleet.snapshot(6);
@@ -161,15 +161,15 @@ fn wall_clock_jump_does_not_affect_ages() {
 fn address_change_replaces_old_node_id() {
     let mut fleet = converged_fleet(49, 30, 5.0, 0);
     let old_id = fleet.id(6);
-    fleet.move_host(6);
+    fleet.change_host_address(6);
     let elapsed = fleet.run_until(seconds(10.0), POLL_INTERVAL, |fleet| {
-        fleet.count_listing_as_available(old_id) == 0 && fleet.is_converged()
+        fleet.count_observers_seeing_available(old_id) == 0 && fleet.is_converged()
     });
     assert!(
         elapsed.is_some(),
         "{} pairs missing, the old ID listed by {}",
         fleet.missing_pairs(),
-        fleet.count_listing_as_available(old_id)
+        fleet.count_observers_seeing_available(old_id)
     );
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::{Fleet, Survey};
+use peermon::cluster::sim::{Fleet, HostTableSurvey};
 
 pub trait FleetExt {
     /// Advances time until `condition` holds, checking every `step`. Returns the time taken, or `None` after `limit`.
@@ -18,7 +18,7 @@ pub trait FleetExt {
     fn assert_converged(&self);
 
     /// Runs for `duration` and samples all pairs every `sample_interval`. Ages are counted in [`Fleet::round_length`].
-    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> Survey;
+    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> HostTableSurvey;
 }
 
 impl FleetExt for Fleet {
@@ -41,7 +41,7 @@ impl FleetExt for Fleet {
     }
 
     fn missing_pairs(&self) -> u64 {
-        let mut survey = Survey::default();
+        let mut survey = HostTableSurvey::default();
         survey.sample(self, Duration::from_secs(1));
         survey.missing
     }
@@ -61,8 +61,8 @@ impl FleetExt for Fleet {
         assert!(missing.is_empty(), "seed {}, at {:?}: {missing:?}", self.seed(), self.elapsed());
     }
 
-    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> Survey {
-        let mut survey = Survey::default();
+    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> HostTableSurvey {
+        let mut survey = HostTableSurvey::default();
         let end = self.elapsed() + duration;
         while self.elapsed() < end {
             self.run(sample_interval);

@@ -32,7 +32,7 @@ fn replayed_corrupt_or_late_datagrams_are_rejected() {
 }
 
 #[test]
-fn host_survives_arbitrary_member_messages() {
+fn host_survives_arbitrary_messages_from_peers() {
     check_target("opened");
 }
 
@@ -67,7 +67,7 @@ fn proc_parsers_survive_arbitrary_input() {
 }
 
 #[test]
-fn failure_reports_seed_and_input() {
+fn fuzz_failure_reports_random_seed_and_input() {
     let target = Target { name: "planted", body: |bytes| bytes != b"\x07\xff" || panic!("broken") };
     assert!(run(target, b"\x07", "whole"));
     let panic = catch_unwind(|| run(target, b"\x07\xff", "input 3 of seed 1")).unwrap_err();

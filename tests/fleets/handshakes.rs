@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use peermon::cluster::auth::SessionKeys;
-use peermon::cluster::gossip::{HOSTS_MAX, Identity, Input, Settings};
-use peermon::cluster::membership::{Action, Membership, Source, StartParams};
+use peermon::cluster::gossip::{HOSTS_MAX, Identity, NodeInput, Settings};
+use peermon::cluster::membership::{IoAction, Membership, StartParams, TransmitSource};
 use peermon::cluster::session::{DATAGRAM_DEFAULT, DATAGRAM_MIN, Keyring, new_key_file};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{Body, Endpoint, HostState, NetworkList, Timestamp};
@@ -66,7 +66,7 @@ impl Lab {
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: None,
-            max_datagram: self.max_datagram,
+            max_datagram_bytes: self.max_datagram,
         };
         let wall_seconds = 1_790_000_000 + self.now.as_micros().unsigned_abs() / 1_000_000;
         let start_params = StartParams { keys: self.new_session_keys(), wall_seconds, seed: u64::from(number) };
@@ -75,7 +75,7 @@ impl Lab {
         self.hosts.push(Host { member, address });
         let seeds = seeds.iter().map(|seed| SocketAddr::from(([192, 0, 2, *seed], PORT))).collect();
         let newest = self.hosts.len() - 1;
-        self.hosts[newest].member.step(self.now, Input::Seeds(seeds));
+        self.hosts[newest].member.handle_input(self.now, NodeInput::Seeds(seeds));
         self.run_actions(newest);
     }
 
@@ -88,20 +88,20 @@ impl Lab {
     fn run_actions(&mut self, host: usize) {
         while let Some(action) = self.hosts[host].member.poll(self.now) {
             match action {
-                Action::Transmit(transmit) => {
-                    let port = if transmit.source == Source::NextPort { PORT + 1 } else { PORT };
+                IoAction::Transmission(transmit) => {
+                    let port = if transmit.source == TransmitSource::NextPort { PORT + 1 } else { PORT };
                     transmit.datagrams.into_iter().for_each(|datagram| self.send(host, port, transmit.to, datagram));
                 }
-                Action::Measure => {
+                IoAction::Measure => {
                     let load = Load { load1_hundredths: Some(25), memory_available_mib: Some(1_000) };
                     let facts = HostFacts { load, cores: Some(4), ..HostFacts::default() };
                     self.hosts[host].member.publish(self.now, &facts);
                 }
-                Action::GenerateSession => {
+                IoAction::GenerateSession => {
                     let keys = self.new_session_keys();
                     self.hosts[host].member.start_session(self.now, keys);
                 }
-                Action::Event(_) | Action::Backfill(..) => {}
+                IoAction::Event(_) | IoAction::Backfill(..) => {}
             }
         }
     }
@@ -167,7 +167,7 @@ fn check_converges(lab: &mut Lab, time_limit: Duration) {
     assert!(
         lab.is_converged(),
         "{:?}",
-        lab.hosts.iter().map(|host| host.member.session().rejects()).collect::<Vec<_>>()
+        lab.hosts.iter().map(|host| host.member.session().reject_counts()).collect::<Vec<_>>()
     );
 }
 
@@ -180,7 +180,8 @@ fn two_hosts_converge_within_a_second() {
         lab.start(2, &[1, 2]);
         check_converges(&mut lab, Duration::from_secs(1));
         // The only rejection is the new host's hello to itself.
-        let rejects = |host: usize| lab.hosts[host].member.session().rejects().into_iter().map(|reject| reject.reason);
+        let rejects =
+            |host: usize| lab.hosts[host].member.session().reject_counts().into_iter().map(|reject| reject.reason);
         assert_eq!(rejects(0).count(), 0);
         assert!(rejects(1).all(|reason| reason == "own_session"));
     }
@@ -208,7 +209,7 @@ fn restarted_host_rejoins_within_a_second() {
 }
 
 #[test]
-fn counter_exhaustion_renews_session_without_outage() {
+fn nonce_exhaustion_renews_session_without_outage() {
     let mut lab = Lab::new();
     (1..=3).for_each(|number| lab.start(number, &[1]));
     check_converges(&mut lab, Duration::from_secs(20));
@@ -219,12 +220,12 @@ fn counter_exhaustion_renews_session_without_outage() {
         assert!(lab.is_converged());
     }
     assert_ne!(lab.hosts[0].member.session().id(), before);
-    let rejected = lab.hosts[0].member.session().rejects().iter().map(|reject| reject.count).sum::<u64>();
+    let rejected = lab.hosts[0].member.session().reject_counts().iter().map(|reject| reject.count).sum::<u64>();
     assert!(rejected < 20, "more was lost than the datagrams in flight: {rejected}");
 }
 
 #[test]
-fn replayed_traffic_changes_no_table() {
+fn replayed_traffic_leaves_host_tables_unchanged() {
     let mut lab = Lab::new();
     (1..=3).for_each(|number| lab.start(number, &[1]));
     check_converges(&mut lab, Duration::from_secs(3_600));

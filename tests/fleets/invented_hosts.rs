@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use peermon::cluster::sim::{Fleet, Survey};
+use peermon::cluster::sim::{Fleet, HostTableSurvey};
 use peermon::model::Message;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
@@ -40,8 +40,8 @@ fn announce_invented_hosts(fleet: &mut Fleet, attackers: &[usize], interval: f64
 }
 
 /// Surveys two rounds plus ten seconds. Also returns the peak number of invented hosts that were available.
-fn run_survey(fleet: &mut Fleet) -> (Survey, usize) {
-    let (mut survey, mut peak) = (Survey::default(), 0);
+fn run_survey(fleet: &mut Fleet) -> (HostTableSurvey, usize) {
+    let (mut survey, mut peak) = (HostTableSurvey::default(), 0);
     let end = fleet.elapsed() + 2 * fleet.round_length() + seconds(10.0);
     while fleet.elapsed() < end {
         fleet.run(seconds(0.5));
@@ -72,17 +72,21 @@ fn check_attack(hosts: usize, attackers: &[usize], max_available: usize) {
         let killed = fleet.id(20);
         fleet.kill(20);
         let elapsed =
-            fleet.run_until(seconds(6.0), POLL_INTERVAL, |fleet| fleet.count_listing_as_available(killed) == 0);
-        assert!(elapsed.is_some(), "{case}: still listed by {} after 6 s", fleet.count_listing_as_available(killed));
+            fleet.run_until(seconds(6.0), POLL_INTERVAL, |fleet| fleet.count_observers_seeing_available(killed) == 0);
+        assert!(
+            elapsed.is_some(),
+            "{case}: still listed by {} after 6 s",
+            fleet.count_observers_seeing_available(killed)
+        );
     }
 }
 
 #[test]
-fn hosts_invented_by_one_member_are_never_available() {
+fn fake_hosts_from_one_peer_never_become_available() {
     check_attack(60, &[7], 0);
 }
 
 #[test]
-fn few_hosts_invented_by_colluders_become_available() {
+fn colluding_peers_make_only_few_fake_hosts_available() {
     check_attack(30, &[7, 8, 9], 12);
 }

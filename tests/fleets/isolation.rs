@@ -2,7 +2,7 @@
 
 use peermon::cluster::sim::Fleet;
 use peermon::facts;
-use peermon::scheduler::placement::{Criteria, Exclusion, Policy};
+use peermon::scheduler::placement::{ExclusionReason, Policy, SelectionCriteria};
 
 use super::{POLL_INTERVAL, converged_fleet, seconds, unsigned_fleet};
 
@@ -38,7 +38,7 @@ fn excludes_only_first_host(fleet: &Fleet) -> bool {
 fn check_exclusion(mut fleet: Fleet, limit: f64, duration: f64) {
     fleet.drop_inbound(0).run(seconds(limit));
     assert_holds_for(&mut fleet, duration - limit, "only host 0 is excluded", excludes_only_first_host);
-    assert_converges_within(fleet.heal(), 5.0);
+    assert_converges_within(fleet.heal_network(), 5.0);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn host_behind_stateful_firewall_stays_excluded() {
         let mut fleet = converged_fleet(82, hosts, interval, 0);
         fleet.add_stateful_firewall(0).run(seconds(29.0));
         assert_holds_for(&mut fleet, 10.0 * interval + 30.0, "behind a firewall", excludes_only_first_host);
-        assert_converges_within(fleet.heal(), 15.0);
+        assert_converges_within(fleet.heal_network(), 15.0);
     }
 }
 
@@ -81,10 +81,11 @@ fn peers_know_the_reason() {
     fleet.drop_inbound(0).run(seconds(12.0));
     let view = |fleet: &Fleet| fleet.view(1, fleet.id(0)).unwrap();
     assert_eq!(
-        Criteria::any_host(Policy::Balanced { delta: Policy::CPU_DELTA }).exclusion_reason(&view(&fleet)),
-        Some(Exclusion::Isolated)
+        SelectionCriteria::any_host(Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA })
+            .exclusion_reason(&view(&fleet)),
+        Some(ExclusionReason::Isolated)
     );
-    assert_converges_within(fleet.heal(), 5.0);
+    assert_converges_within(fleet.heal_network(), 5.0);
     assert!(!facts::is_isolated(&view(&fleet)));
 }
 
@@ -110,9 +111,9 @@ fn process_stall_does_not_end_exclusion() {
 fn drain_outlasts_isolation() {
     let mut fleet = converged_fleet(77, 3, DEFAULT_INTERVAL, 0);
     fleet.drain(0, Some("disk")).drop_inbound(0).run(seconds(15.0));
-    assert_eq!(fleet.count_listing_as_available(fleet.id(0)), 0);
-    fleet.heal().run(seconds(5.0));
-    assert_eq!(fleet.count_listing_as_available(fleet.id(0)), 0);
+    assert_eq!(fleet.count_observers_seeing_available(fleet.id(0)), 0);
+    fleet.heal_network().run(seconds(5.0));
+    assert_eq!(fleet.count_observers_seeing_available(fleet.id(0)), 0);
 }
 
 #[test]
@@ -143,7 +144,7 @@ fn all_hosts_return_after_network_outage() {
         }
         let lists_itself = |fleet: &Fleet| (0..hosts).all(|host| fleet.lists_as_available(host, fleet.id(host)));
         assert_holds_for(&mut fleet, 30.0, "during the outage", lists_itself);
-        fleet.heal().run(seconds(5.0));
+        fleet.heal_network().run(seconds(5.0));
         assert_holds_for(&mut fleet, 30.0, "after the outage", Fleet::is_converged);
     }
 }
@@ -154,7 +155,7 @@ fn blocked_pair_excludes_neither_host() {
         let base_fleet = converged_fleet(80, hosts, DEFAULT_INTERVAL, 0);
         for peer in 1..hosts {
             let (mut one_way, mut both_ways) = (base_fleet.clone(), base_fleet.clone());
-            assert_holds_for(one_way.block(peer, 0), 150.0, "one direction", Fleet::is_converged);
+            assert_holds_for(one_way.block_one_way(peer, 0), 150.0, "one direction", Fleet::is_converged);
             assert_holds_for(both_ways.cut_link(peer, 0), 150.0, "both directions", Fleet::is_converged);
         }
     }

@@ -10,7 +10,7 @@ use crate::fleet_ext::FleetExt;
 #[track_caller]
 fn check_cold_start(hosts: usize, interval: f64, loss: u32, limit: f64) {
     let fleet = Fleet::new(hosts as u64).interval(seconds(interval));
-    let mut fleet = fleet.start_within(Duration::ZERO).hosts(hosts).loss(loss);
+    let mut fleet = fleet.start_time_spread(Duration::ZERO).hosts(hosts).packet_loss_percent(loss);
     let is_converged = |fleet: &Fleet| fleet.live_hosts().count() == hosts && fleet.is_converged();
     let elapsed = fleet.run_until(seconds(limit), POLL_INTERVAL, is_converged);
     assert!(elapsed.is_some(), "{hosts} hosts, {loss} % loss: {} pairs missing", fleet.missing_pairs());
@@ -29,7 +29,7 @@ fn cold_start_converges_within_seconds() {
 fn large_cold_start_does_not_overload_seeds() {
     let hosts = 500;
     let fleet = Fleet::new(500).interval(seconds(20.0));
-    let mut fleet = fleet.start_within(seconds(0.1)).hosts(hosts);
+    let mut fleet = fleet.start_time_spread(seconds(0.1)).hosts(hosts);
     let is_converged = |fleet: &Fleet| fleet.live_hosts().count() == hosts && fleet.is_converged();
     let elapsed = fleet.run_until(seconds(3.0), POLL_INTERVAL, is_converged);
     assert!(elapsed.is_some(), "{} pairs missing", fleet.missing_pairs());
@@ -54,14 +54,14 @@ fn new_host_joins_within_5_seconds() {
 #[test]
 fn new_host_joins_despite_reordered_messages() {
     let fleet = Fleet::new(8).interval(seconds(20.0)).delay(seconds(0.0001), seconds(0.004));
-    let mut fleet = fleet.start_within(seconds(1.0)).hosts(300);
+    let mut fleet = fleet.start_time_spread(seconds(1.0)).hosts(300);
     fleet.run(seconds(25.0)).assert_converged();
     for round in 0..6 {
         let new_host = fleet.add_host();
         fleet.start(new_host);
         let elapsed = fleet.run_until(seconds(2.0), POLL_INTERVAL, Fleet::is_converged);
         assert!(elapsed.is_some(), "new host {round}: {} pairs missing", fleet.missing_pairs());
-        let contacted = fleet.run(seconds(2.0)).destinations(new_host);
+        let contacted = fleet.run(seconds(2.0)).destination_count(new_host);
         assert!(contacted < 175, "new host {round} contacted {contacted} of 300");
     }
 }
@@ -88,10 +88,10 @@ fn new_incarnation_is_available_within_2_seconds() {
 }
 
 #[test]
-fn restart_propagates_on_low_latency_network() {
+fn peers_learn_of_restart_on_low_latency_network() {
     for seed in 1..=30 {
         let fleet = Fleet::new(seed).interval(seconds(20.0)).delay(seconds(0.00003), seconds(0.0002));
-        let mut fleet = fleet.start_within(seconds(0.06)).hosts(10);
+        let mut fleet = fleet.start_time_spread(seconds(0.06)).hosts(10);
         fleet.run(seconds(4.0)).kill(1).run(seconds(5.0)).start(1);
         let elapsed = fleet.run_until(seconds(2.0), POLL_INTERVAL, Fleet::is_converged);
         assert!(elapsed.is_some(), "seed {seed}: {} pairs missing", fleet.missing_pairs());
@@ -102,7 +102,7 @@ fn restart_propagates_on_low_latency_network() {
 fn host_rejoins_after_immediate_restart() {
     for seed in 1..=60 {
         let fleet = Fleet::new(seed).interval(seconds(1.0)).delay(seconds(0.00003), seconds(0.0002));
-        let mut fleet = fleet.start_within(seconds(0.01)).hosts(3);
+        let mut fleet = fleet.start_time_spread(seconds(0.01)).hosts(3);
         fleet.run(seconds(0.05 + 0.002 * seed as f64)).kill(2).start(2);
         let elapsed = fleet.run_until(seconds(2.0), POLL_INTERVAL, Fleet::is_converged);
         assert!(elapsed.is_some(), "seed {seed}: {} pairs missing", fleet.missing_pairs());

@@ -51,14 +51,14 @@ fn seconds(seconds: f64) -> Duration {
 fn converged_fleet(seed: u64, hosts: usize, interval: f64, loss: u32) -> Fleet {
     let mut fleet = Fleet::new(seed).interval(seconds(interval)).hosts(hosts);
     converge(&mut fleet);
-    fleet.set_loss(loss);
+    fleet.set_packet_loss(loss);
     fleet.run_rounds(3);
     fleet
 }
 
 /// A converged fleet whose records are not signed, so that members can do more harm.
 fn unsigned_fleet(seed: u64, hosts: usize, interval: f64) -> Fleet {
-    let mut fleet = Fleet::new(seed).interval(seconds(interval)).unsigned().hosts(hosts);
+    let mut fleet = Fleet::new(seed).interval(seconds(interval)).without_record_signing().hosts(hosts);
     converge(&mut fleet);
     fleet.run_rounds(3);
     fleet

@@ -126,8 +126,8 @@ impl CheckedFleet {
             Fault::KeyRotation => return self.rotate_key(),
             Fault::Partition(count) => fleet.partition(count),
             Fault::CutLink(first, second) => fleet.cut_link(first, second),
-            Fault::Loss(percent) => fleet.set_loss(percent),
-            Fault::LossyLink(host) => fleet.set_host_loss(host, 30),
+            Fault::Loss(percent) => fleet.set_packet_loss(percent),
+            Fault::LossyLink(host) => fleet.set_host_packet_loss(host, 30),
         };
         match fault {
             Fault::Kill(host) | Fault::Crash(host) | Fault::Leave(host) => drop(self.down.insert(host, (now, false))),
@@ -149,7 +149,7 @@ impl CheckedFleet {
 
     /// Repairs all faults.
     fn repair(&mut self) {
-        self.fleet.heal().set_loss(0);
+        self.fleet.heal_network().set_packet_loss(0);
         for (host, (_, is_paused)) in std::mem::take(&mut self.down) {
             if is_paused {
                 self.fleet.resume(host);
@@ -163,7 +163,7 @@ impl CheckedFleet {
     /// Checks the invariants.
     fn check_invariants(&mut self, unaffected: Option<&[usize]>) -> Result<(), String> {
         let (now, fleet) = (self.fleet.elapsed(), &self.fleet);
-        let incorrect = fleet.incorrect_rows(seconds(TRANSIT_SECONDS));
+        let incorrect = fleet.find_row_age_or_origin_errors(seconds(TRANSIT_SECONDS));
         if let Some(row) = incorrect.first() {
             return Err(row.clone());
         }
@@ -218,7 +218,7 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
     // Groups and relays start above 20 hosts, and contacts above 32. A check takes quadratic time.
     let hosts = if seed.is_multiple_of(10) { 21 + rng.below(24) } else { 3 + rng.below(18) };
     let interval = [1.0, 5.0, 20.0][rng.below(3)];
-    let fleet = Fleet::new(seed).interval(seconds(interval)).keys(keyring(&[1])).with_tagged_samples();
+    let fleet = Fleet::new(seed).interval(seconds(interval)).keys(keyring(&[1])).with_sample_origin_tracking();
     let mut lab = CheckedFleet {
         fleet: fleet.hosts(hosts),
         key: 1,

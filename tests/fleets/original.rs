@@ -7,7 +7,7 @@ use peermon::cluster::sim::original::PeerSelection;
 use crate::original_model::run;
 
 #[test]
-fn model_matches_independent_simulation() {
+fn legacy_gossip_model_matches_independent_simulation() {
     // 2,217 B/s, mean 2.95 T, p99 5.4 T, from a simulation of its own with reports of 29 B.
     let outcome = run(1, 500, Duration::from_secs(20), 30, PeerSelection::Random);
     assert!((1_700.0..2_400.0).contains(&outcome.bytes_per_second), "{outcome:?}");

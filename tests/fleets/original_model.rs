@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::original::{ENTRY_LIFETIME_ROUNDS, FANOUT, PeerSelection, Table};
-use peermon::cluster::sim::{DATAGRAM_BYTES, FRAMING_BYTES, REPORT_BYTES, SEAL_BYTES, SeededRng};
+use peermon::cluster::sim::original::{ENTRY_LIFETIME_ROUNDS, FANOUT, PeerSelection, ReportTimeTable};
+use peermon::cluster::sim::{DATAGRAM_BYTES, ENCRYPTION_OVERHEAD_BYTES, FRAMING_BYTES, REPORT_BYTES, SeededRng};
 
 /// Ages are counted in hundredths of T, up to the expiry age.
 const AGES_MAX: usize = 100 * ENTRY_LIFETIME_ROUNDS as usize;
@@ -34,10 +34,10 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, selection: 
     let mut rng = SeededRng::new(seed);
     let count = hosts + 1;
     let new_host = hosts;
-    let mut tables: Vec<Table> = (0..count).map(|_| Table::new(count)).collect();
+    let mut tables: Vec<ReportTimeTable> = (0..count).map(|_| ReportTimeTable::new(count)).collect();
     for (host, table) in tables.iter_mut().enumerate().take(hosts) {
         // All hosts start with the same three seeds.
-        (0..FANOUT.min(hosts)).chain([host]).for_each(|id| table.learn(id, 0.0));
+        (0..FANOUT.min(hosts)).chain([host]).for_each(|id| table.record_report(id, 0.0));
     }
     let phases: Vec<f32> = (0..count).map(|_| rng.below(1_000) as f32 / 1_000.0).collect();
     let mut order: Vec<usize> = (0..hosts).collect();
@@ -68,7 +68,7 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, selection: 
 
     // One more host joins and contacts one peer.
     let contact = rng.below(hosts);
-    tables[new_host].learn(contact, rounds as f32);
+    tables[new_host].record_report(contact, rounds as f32);
     order.push(new_host);
     order.sort_by(|left, right| phases[*left].total_cmp(&phases[*right]));
     let mut herd_factor = 0u64;
@@ -97,22 +97,22 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, selection: 
 
 /// One host's round: it updates its own report, expires old entries and sends three tables. Returns the bytes sent.
 fn send_table(
-    tables: &mut [Table],
+    tables: &mut [ReportTimeTable],
     host: usize,
     now: f32,
     selection: PeerSelection,
     rng: &mut SeededRng,
     on_receive: &mut impl FnMut(usize),
 ) -> u64 {
-    tables[host].learn(host, now);
+    tables[host].record_report(host, now);
     tables[host].remove_expired(now);
     let peers = tables[host].pick_peers(host, selection, rng);
     let mut bytes = 0;
     for peer in peers {
         on_receive(peer);
-        let table = std::mem::replace(&mut tables[host], Table::new(0));
+        let table = std::mem::replace(&mut tables[host], ReportTimeTable::new(0));
         bytes += wire_bytes(table.entries().count() as u64);
-        table.entries().for_each(|(id, created_at)| tables[peer].learn(id, created_at));
+        table.entries().for_each(|(id, created_at)| tables[peer].record_report(id, created_at));
         tables[host] = table;
         tables[host].mark_sent(peer);
     }
@@ -121,11 +121,13 @@ fn send_table(
 
 fn wire_bytes(entries: u64) -> u64 {
     let payload = entries * REPORT_BYTES;
-    payload + payload.div_ceil(DATAGRAM_BYTES - SEAL_BYTES).max(1) * (SEAL_BYTES + FRAMING_BYTES)
+    payload
+        + payload.div_ceil(DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES).max(1)
+            * (ENCRYPTION_OVERHEAD_BYTES + FRAMING_BYTES)
 }
 
 /// Counts a table's ages; returns how many hosts are missing.
-fn count_ages(table: &Table, observer: usize, hosts: usize, now: f32, ages: &mut [u64]) -> u64 {
+fn count_ages(table: &ReportTimeTable, observer: usize, hosts: usize, now: f32, ages: &mut [u64]) -> u64 {
     let mut missing = 0;
     for subject in (0..hosts).filter(|subject| *subject != observer) {
         match table.created_at(subject).map(|created_at| ((now - created_at) * 100.0).ceil()) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
-use peermon::facts::{CheckLevel, CheckResult, Gpu, Gpus, HostFacts, PlacedJobs, may_drain};
+use peermon::facts::{Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, PlacedJobs, may_drain};
 use peermon::model::{Claim, ClaimAnswer};
 
 use crate::fleet_ext::FleetExt;
@@ -14,12 +14,12 @@ use crate::{converged_fleet, seconds};
 const PROPAGATION_DELAY: Duration = Duration::from_millis(250);
 
 #[test]
-fn placement_propagates_within_250_ms() {
+fn job_placement_reaches_peers_within_250_ms() {
     for seed in 1..=3 {
         let mut fleet = converged_fleet(seed, 100, 20.0, 0);
         let reporter = fleet.id(7);
         let mut facts = HostFacts { cores: Some(8), ..HostFacts::default() };
-        PlacedJobs::add_to(&[PlacedJobs { target: fleet.id(9), jobs: 1, age_seconds: 0 }], &mut facts);
+        PlacedJobs::add_to_facts(&[PlacedJobs { target: fleet.id(9), jobs: 1, age_seconds: 0 }], &mut facts);
         fleet.broadcast_facts(7, facts.clone());
         let (number, _) = facts.report_facts.iter().next().unwrap();
         let has_placement = |fleet: &Fleet, observer: usize| {
@@ -36,7 +36,7 @@ fn placement_propagates_within_250_ms() {
 fn facts_with_gpus(count: usize, free: usize) -> HostFacts {
     let gpu = |index| Gpu { model: "A100".to_owned(), free: Some(index < free), ..Gpu::default() };
     let mut facts = HostFacts { cores: Some(8), ..HostFacts::default() };
-    Gpus { trouble: None, list: (0..count).map(gpu).collect() }.add_to(&mut facts);
+    Gpus { trouble: None, list: (0..count).map(gpu).collect() }.add_to_facts(&mut facts);
     facts
 }
 
@@ -101,11 +101,11 @@ fn count_drained(hosts: usize, partition_size: usize) -> usize {
     }
     let facts_with_check = |level| {
         let mut facts = HostFacts { cores: Some(8), ..HostFacts::default() };
-        CheckResult::new(level, "disk", "/ is full").add_to(&mut facts);
+        HealthCheckResult::new(level, "disk", "/ is full").add_to_facts(&mut facts);
         facts
     };
     for host in 0..hosts {
-        fleet.broadcast_facts(host, facts_with_check(CheckLevel::Failing));
+        fleet.broadcast_facts(host, facts_with_check(HealthCheckLevel::Failing));
     }
     fleet.run(seconds(5.0));
     let mut drained = BTreeSet::new();
@@ -113,7 +113,7 @@ fn count_drained(hosts: usize, partition_size: usize) -> usize {
         for host in 0..hosts {
             if !drained.contains(&host) && may_drain(fleet.id(host), &fleet.table(host)) {
                 drained.insert(host);
-                fleet.broadcast_facts(host, facts_with_check(CheckLevel::Drained));
+                fleet.broadcast_facts(host, facts_with_check(HealthCheckLevel::Drained));
             }
         }
         fleet.run(seconds(1.0));
@@ -122,7 +122,7 @@ fn count_drained(hosts: usize, partition_size: usize) -> usize {
 }
 
 #[test]
-fn fleet_wide_check_failure_drains_only_a_fifth() {
+fn fleet_wide_check_failure_drains_only_20_percent_of_hosts() {
     assert_eq!([1, 3, 5, 20].map(|hosts| count_drained(hosts, 0)), [1, 1, 1, 4]);
     // Each side of a partition counts only the hosts that it can reach.
     assert_eq!(count_drained(20, 10), 4);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use peermon::cluster::sim::{Fleet, HybridFleet, Survey};
+use peermon::cluster::sim::{Fleet, HostTableSurvey, HybridFleet};
 
 use super::{converged_fleet, seconds};
 
@@ -11,9 +11,9 @@ fn requests_with_mute_relays(seed: u64) -> Vec<u64> {
     let (hosts, interval) = (80, 5.0);
     let mut fleet = converged_fleet(seed, hosts, interval, 0);
     for mute in (0..hosts).step_by(10) {
-        fleet.drop_handovers(mute);
+        fleet.drop_relayed_records(mute);
     }
-    let mut survey = Survey::default();
+    let mut survey = HostTableSurvey::default();
     let mut stale_counts: BTreeMap<(usize, String), u32> = BTreeMap::new();
     let request_count = |fleet: &Fleet| fleet.traffic_by_kind().get("look").copied().unwrap_or_default().0;
     let mut requests = Vec::new();
@@ -37,7 +37,7 @@ fn requests_with_mute_relays(seed: u64) -> Vec<u64> {
 }
 
 #[test]
-fn mute_relays_are_replaced_without_stale_rows() {
+fn unresponsive_relays_are_replaced_before_data_is_stale() {
     let requests = [7, 8, 9, 10].map(requests_with_mute_relays);
     // Hosts that use a mute relay notice and switch. How many remain in groups with several mute relays is random.
     let [first, last] = [0, 2].map(|period| requests.iter().map(|per_period| per_period[period]).sum::<u64>());
@@ -49,7 +49,7 @@ fn arp_broadcasts_are_rare_after_startup() {
     let mut fleet = Fleet::new(7).interval(seconds(20.0)).hosts(250);
     fleet.run(seconds(60.0)).reset_counters();
     fleet.run(seconds(40.0));
-    let broadcasts: u64 = (0..250).map(|host| fleet.lookups(host).broadcasts).sum();
+    let broadcasts: u64 = (0..250).map(|host| fleet.arp_lookup_counts(host).broadcasts).sum();
     assert!(broadcasts <= 12 * 40, "{broadcasts} in 40 s; changing relays every round gives 5,800");
 }
 
@@ -62,19 +62,20 @@ fn check_neighbor_limits(hosts: usize, max_destinations: usize, max_entries: usi
         full_hosts,
         hosts - full_hosts,
         seconds(20.0),
-        peermon::cluster::gossip::group_bits(hosts),
+        peermon::cluster::gossip::prefix_bits_for_host_count(hosts),
     );
     crowd.run(seconds(100.0));
     crowd.reset_counters();
     crowd.run(seconds(600.0));
-    let mut survey = Survey::default();
+    let mut survey = HostTableSurvey::default();
     crowd.sample_ages(&mut survey);
     assert_eq!(survey.missing, 0);
     for host in 0..full_hosts {
-        let (destinations, neighbor_entries) = (crowd.fleet().destinations(host), crowd.fleet().neighbour_count(host));
+        let (destinations, neighbor_entries) =
+            (crowd.fleet().destination_count(host), crowd.fleet().neighbour_count(host));
         assert!(destinations <= max_destinations, "{destinations} destinations in ten minutes, N={hosts}");
         assert!(neighbor_entries <= max_entries, "{neighbor_entries} entries in the kernel's table, N={hosts}");
-        assert_eq!(crowd.fleet().lookups(host).overflows, 0);
+        assert_eq!(crowd.fleet().arp_lookup_counts(host).overflows, 0);
     }
 }
 

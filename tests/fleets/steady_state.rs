@@ -22,21 +22,21 @@ fn check_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32, max_m
 }
 
 #[test]
-fn meets_age_targets_without_loss() {
+fn report_age_meets_targets_without_packet_loss() {
     for hosts in [2, 3, 19, 20, 21, 22, 23, 24, 25, 32, 60] {
         check_steady_state(hosts, 5.0, 0, 10, 0.8, 1.6);
     }
 }
 
 #[test]
-fn meets_age_targets_at_10_percent_loss() {
+fn report_age_meets_targets_at_10_percent_loss() {
     for hosts in [2, 3, 19, 20, 21, 25, 32, 60] {
         check_steady_state(hosts, 5.0, 10, 15, 0.9, 1.9);
     }
 }
 
 #[test]
-fn meets_age_targets_at_30_percent_loss() {
+fn report_age_meets_targets_at_30_percent_loss() {
     for hosts in [2, 3, 19, 20, 21, 25, 32, 60] {
         check_steady_state(hosts, 5.0, 30, 15, 1.05, 2.3);
     }
@@ -88,12 +88,17 @@ fn no_host_receives_over_three_times_mean_traffic() {
 #[test]
 fn simulation_is_deterministic() {
     let run = |seed| {
-        let mut fleet = Fleet::new(seed).interval(seconds(2.0)).hosts(24).loss(10).duplicates(3).reordering(5);
+        let mut fleet = Fleet::new(seed)
+            .interval(seconds(2.0))
+            .hosts(24)
+            .packet_loss_percent(10)
+            .duplicate_percent(3)
+            .reorder_percent(5);
         fleet.run_rounds(4);
         let snapshot = fleet.snapshot(3);
         fleet.crash(4).leave(5).stop_process(6).drop_inbound(7).run_rounds(2);
         fleet.restore(3, &snapshot).start(4).resume(6).partition(12).run_rounds(4);
-        fleet.heal().run_rounds(2);
+        fleet.heal_network().run_rounds(2);
         fleet.fingerprint()
     };
     assert_eq!(run(1), run(1));
@@ -102,7 +107,7 @@ fn simulation_is_deterministic() {
 
 #[test]
 fn tolerates_duplication_and_reordering() {
-    let mut fleet = Fleet::new(5).interval(seconds(5.0)).hosts(40).duplicates(30).reordering(50);
+    let mut fleet = Fleet::new(5).interval(seconds(5.0)).hosts(40).duplicate_percent(30).reorder_percent(50);
     converge(&mut fleet);
     let start = fleet.elapsed();
     let survey = fleet.survey(seconds(50.0), seconds(1.0));
@@ -111,13 +116,13 @@ fn tolerates_duplication_and_reordering() {
 }
 
 #[test]
-fn collectors_are_known_but_never_eligible() {
+fn collector_hosts_are_listed_but_never_get_jobs() {
     let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(20).collectors(5);
     converge(&mut fleet);
     fleet.run_rounds(4);
     fleet.assert_converged();
     for collector in 20..25 {
-        assert_eq!(fleet.count_listing_as_available(fleet.id(collector)), 0);
+        assert_eq!(fleet.count_observers_seeing_available(fleet.id(collector)), 0);
         // A collector relays records and lists hosts like any other member.
         assert_eq!((0..20).filter(|host| fleet.lists_as_available(collector, fleet.id(*host))).count(), 20);
     }
@@ -132,9 +137,9 @@ fn check_excluded_and_restored(
     let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(6);
     converge(&mut fleet);
     hide(&mut fleet, 2).run_rounds(2);
-    assert_eq!([2, 3].map(|host| fleet.count_listing_as_available(fleet.id(host))), [0, 6]);
+    assert_eq!([2, 3].map(|host| fleet.count_observers_seeing_available(fleet.id(host))), [0, 6]);
     restore(&mut fleet, 2).run_rounds(2);
-    assert_eq!(fleet.count_listing_as_available(fleet.id(2)), 6);
+    assert_eq!(fleet.count_observers_seeing_available(fleet.id(2)), 6);
 }
 
 #[test]
@@ -146,25 +151,25 @@ fn host_with_unknown_core_count_is_excluded() {
 }
 
 #[test]
-fn older_hosts_relay_unknown_extensions() {
+fn older_versions_relay_unknown_protocol_extensions() {
     let mut relayed = 0;
     for seed in 11..14 {
-        let mut fleet = Fleet::new(seed).interval(seconds(5.0)).hosts(58).newer_hosts(2);
+        let mut fleet = Fleet::new(seed).interval(seconds(5.0)).hosts(58).newer_version_hosts(2);
         converge(&mut fleet);
         fleet.run_rounds(6);
         for (observer, peer) in [(58, fleet.id(59)), (59, fleet.id(58))] {
             let (before, direct) =
-                (fleet.relayed_future_data(observer, peer), fleet.direct_future_records(observer, peer));
+                (fleet.relayed_newer_version_data(observer, peer), fleet.direct_unknown_record_count(observer, peer));
             fleet.run_rounds(3);
             // A host that the other chose as a first hop gets every record directly.
-            if fleet.direct_future_records(observer, peer) >= direct + 2 {
+            if fleet.direct_unknown_record_count(observer, peer) >= direct + 2 {
                 continue;
             }
             let [before, after] =
-                [before, fleet.relayed_future_data(observer, peer)].map(|received| received.expect("relayed"));
+                [before, fleet.relayed_newer_version_data(observer, peer)].map(|received| received.expect("relayed"));
             for index in 0..2 {
                 assert!(after[index].0 > before[index].0, "seed {seed}, kept alive: {before:?} {after:?}");
-                assert_eq!(after[index].1, Fleet::future_payload(), "the bytes must arrive unchanged");
+                assert_eq!(after[index].1, Fleet::newer_version_payload(), "the bytes must arrive unchanged");
             }
             relayed += 1;
         }
@@ -175,13 +180,13 @@ fn older_hosts_relay_unknown_extensions() {
 
 #[test]
 fn unknown_facts_are_preserved_by_all_hosts() {
-    let mut fleet = Fleet::new(12).interval(seconds(5.0)).hosts(20).newer_hosts(10);
+    let mut fleet = Fleet::new(12).interval(seconds(5.0)).hosts(20).newer_version_hosts(10);
     converge(&mut fleet);
     fleet.run_rounds(3);
-    let bytes = Fleet::future_payload();
+    let bytes = Fleet::newer_version_payload();
     for (observer, peer) in (0..30).flat_map(|observer| (0..30).map(move |peer| (observer, peer))) {
         let row = fleet.view(observer, fleet.id(peer)).expect("the host is known");
-        let values = Fleet::future_fact_ids().map(|number| row.further.get(number));
+        let values = Fleet::newer_version_fact_ids().map(|number| row.further.get(number));
         assert_eq!(values, [(peer >= 20).then_some(&*bytes.0); 2], "{observer} of {peer}");
     }
 }
@@ -195,7 +200,7 @@ fn host_reporting_itself_unavailable_is_excluded() {
 }
 
 #[test]
-fn mixed_intervals_exclude_no_host() {
+fn hosts_stay_available_with_mixed_report_intervals() {
     let mut fleet = Fleet::new(17).interval(seconds(1.0)).hosts(20).interval(seconds(20.0)).hosts(20);
     converge(&mut fleet);
     let start = fleet.elapsed();
@@ -205,7 +210,7 @@ fn mixed_intervals_exclude_no_host() {
 }
 
 #[test]
-fn fleet_wide_load_change_spreads_without_storm() {
+fn fleet_wide_load_change_causes_no_traffic_storm() {
     let mut fleet = converged_fleet(23, 60, 20.0, 0);
     let before = fleet.total_traffic().sent;
     fleet.run(seconds(20.0));

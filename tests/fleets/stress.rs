@@ -12,7 +12,7 @@ use crate::fleet_ext::FleetExt;
 const NEARLY_EXHAUSTED_COUNTER: u32 = u32::MAX - (1 << 20) - 20;
 
 #[test]
-fn simultaneous_session_renewal_excludes_no_host() {
+fn hosts_stay_available_when_all_sessions_renew() {
     let mut fleet = converged_fleet(91, 20, 5.0, 0);
     let before: Vec<_> = (0..20).map(|host| fleet.member(host).unwrap().session).collect();
     (0..20).for_each(|host| {
@@ -32,7 +32,7 @@ fn peer_rows(fleet: &Fleet, observer: usize) -> Vec<HostView> {
 }
 
 #[test]
-fn socket_queue_delay_does_not_distort_ages() {
+fn socket_queue_delay_does_not_distort_report_ages() {
     for pause in [0.9, 3.0, 29.0] {
         let mut fleet = converged_fleet(92, 20, 5.0, 0);
         fleet.stop_process(6).run(seconds(pause));
@@ -54,7 +54,7 @@ fn socket_queue_delay_does_not_distort_ages() {
 }
 
 #[test]
-fn rows_keep_aging_during_suspend() {
+fn report_ages_include_time_spent_suspended() {
     // During a suspend, the boot clock advances but the daemon does not run.
     for days in [0.1, 1.0] {
         let mut fleet = converged_fleet(93, 5, 20.0, 0);
@@ -147,7 +147,7 @@ fn mass_crash_causes_no_storm_or_false_suspicion() {
 
 #[test]
 fn cold_start_causes_no_traffic_storm() {
-    let mut fleet = Fleet::new(96).interval(seconds(20.0)).start_within(seconds(0.1)).hosts(200);
+    let mut fleet = Fleet::new(96).interval(seconds(20.0)).start_time_spread(seconds(0.1)).hosts(200);
     fleet.run(seconds(20.0));
     let max_sent = (0..200).map(|host| fleet.traffic(host).sent).max().unwrap_or(0);
     fleet.assert_converged();
@@ -162,10 +162,10 @@ fn cold_start_causes_no_traffic_storm() {
 }
 
 #[test]
-fn watcher_on_lossy_link_rarely_raises_suspicions() {
+fn monitor_on_lossy_link_rarely_suspects_live_hosts() {
     let mut fleet = converged_fleet(97, 60, 5.0, 0);
     let start = fleet.elapsed();
-    fleet.set_host_loss(11, 30);
+    fleet.set_host_packet_loss(11, 30);
     let survey = fleet.survey(seconds(600.0), seconds(5.0));
     let suspicions = fleet.suspicions_since(start).count();
     // The target at 30 % loss on all links is one suspicion per host per day.

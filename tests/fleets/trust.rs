@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use peermon::cluster::gossip::HOSTS_MAX;
-use peermon::cluster::session::{Keyring, Reject, Session, new_key_file};
+use peermon::cluster::session::{Keyring, RejectReason, Session, new_key_file};
 use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{Destination, Endpoint, KnownVersion, Message, NodeId, Timestamp, Version};
 
@@ -96,7 +96,7 @@ fn key_rotation_in_any_order_retires_old_key() {
         );
     }
     assert_eq!(fleet.suspicions_since(Duration::ZERO).count(), 0);
-    let unknown_key_count = |fleet: &Fleet| fleet.rejects().get(&Reject::UnknownKey).copied().unwrap_or(0);
+    let unknown_key_count = |fleet: &Fleet| fleet.rejects().get(&RejectReason::UnknownKey).copied().unwrap_or(0);
     assert_eq!(unknown_key_count(&fleet), 0, "no datagram may be rejected during the rotation");
 
     let source = SocketAddr::from(([10, 0, 9, 9], 1289));
@@ -105,25 +105,28 @@ fn key_rotation_in_any_order_retires_old_key() {
         .add_member(Timestamp::ZERO, peermon::model::Member { key_ids: keyring(&[1]).key_ids(), ..member.clone() });
     let sealed = old_key_session.seal(Timestamp::ZERO, &Destination::Member(member.id), &Message::Heartbeat).unwrap();
     let hello = old_key_session.hello(Timestamp::ZERO, member.address);
-    fleet.capture();
+    fleet.start_packet_capture();
     for bytes in sealed.datagrams.into_iter().chain(hello.datagrams) {
         fleet.inject(Datagram { from: source, to: member.address, bytes });
     }
     fleet.run(seconds(1.0));
     assert_eq!(unknown_key_count(&fleet), 2);
     assert!(
-        fleet.take_captured().iter().all(|datagram| datagram.to.ip() != source.ip()),
+        fleet.take_captured_datagrams().iter().all(|datagram| datagram.to.ip() != source.ip()),
         "the old key must get no reply"
     );
 }
 
 /// The number of datagrams rejected for a reason that satisfies `predicate`.
-fn count_rejects(fleet: &Fleet, predicate: impl Fn(Reject) -> bool) -> u64 {
+fn count_rejects(fleet: &Fleet, predicate: impl Fn(RejectReason) -> bool) -> u64 {
     fleet.rejects().iter().filter(|(reason, _)| predicate(**reason)).map(|(_, count)| count).sum()
 }
 
-fn is_rate_limit(reason: Reject) -> bool {
-    matches!(reason, Reject::MemberBudget | Reject::StrangerBudget | Reject::HelloBudget | Reject::Crowded)
+fn is_rate_limit(reason: RejectReason) -> bool {
+    matches!(
+        reason,
+        RejectReason::MemberBudget | RejectReason::StrangerBudget | RejectReason::HelloBudget | RejectReason::Crowded
+    )
 }
 
 /// Replays `captured`. At most its hellos get a reply. Everything else is rejected, and no rate limit is reached.
@@ -156,11 +159,11 @@ fn table_ids(fleet: &Fleet, observer: usize) -> Vec<NodeId> {
 #[test]
 fn replayed_traffic_is_rejected_without_side_effects() {
     let mut fleet = Fleet::new(82).interval(seconds(20.0)).keys(keyring(&[1])).hosts(8);
-    fleet.capture();
+    fleet.start_packet_capture();
     converge(&mut fleet);
     fleet.kill(5).run(seconds(30.0)).start(5);
     fleet.run(seconds(3_600.0));
-    let captured = fleet.take_captured();
+    let captured = fleet.take_captured_datagrams();
     assert!(captured.len() > 10_000, "{} datagrams", captured.len());
     fleet.assert_converged();
 
@@ -235,7 +238,9 @@ fn forged_records_are_corrected_within_10_rounds() {
             fleet.run_rounds(3);
             assert!(has_correct_row(&fleet, 7, 321), "{case}: after three more rounds");
             assert!(
-                (0..20).filter(|host| *host != 7).all(|host| fleet.count_listing_as_available(fleet.id(host)) == 20),
+                (0..20)
+                    .filter(|host| *host != 7)
+                    .all(|host| fleet.count_observers_seeing_available(fleet.id(host)) == 20),
                 "{case}"
             );
         }
@@ -267,7 +272,7 @@ fn check_recovers_from_forgery(rounds: u32, interval: f64, version: impl Fn(u32)
     fleet.run_rounds(3);
     assert!(has_correct_row(&fleet, 7, 321), "{case}: after three more rounds");
     assert!(
-        (0..20).filter(|host| *host != 7).all(|host| fleet.count_listing_as_available(fleet.id(host)) == 20),
+        (0..20).filter(|host| *host != 7).all(|host| fleet.count_observers_seeing_available(fleet.id(host)) == 20),
         "{case}"
     );
 }
@@ -296,7 +301,7 @@ fn check_bounded(fleet: &Fleet, hosts: usize) {
 }
 
 #[test]
-fn invented_hosts_neither_overflow_nor_evict() {
+fn fake_hosts_do_not_overflow_table_or_evict_real_hosts() {
     let mut fleet = converged_fleet(84, 3, 20.0, 0);
     let mut forger = Forger::new(&mut fleet);
     for datagram in 0..6_000u32 {
@@ -323,7 +328,7 @@ fn invented_hosts_neither_overflow_nor_evict() {
 }
 
 #[test]
-fn invented_extreme_intervals_exclude_no_live_host() {
+fn forged_report_intervals_do_not_exclude_live_hosts() {
     for interval in [0.2, 300.0] {
         let mut fleet = converged_fleet(85, 20, 5.0, 0);
         let mut forger = Forger::new(&mut fleet);
@@ -367,7 +372,7 @@ fn replies_to_unverified_addresses_are_not_amplified() {
         let [datagrams, total] = totals.entry(address).or_default();
         (*datagrams, *total) = (*datagrams + 1, *total + bytes.len() as u64);
     };
-    fleet.capture();
+    fleet.start_packet_capture();
     for exchange in 0..100_000u32 {
         let now = Timestamp::ZERO.after(fleet.elapsed());
         let member = fleet.member(rng.below(6)).unwrap();
@@ -384,7 +389,7 @@ fn replies_to_unverified_addresses_are_not_amplified() {
             fleet.inject(Datagram { from: source, to: member.address, bytes });
         }
         fleet.run(Duration::from_micros(rng.below(2_000) as u64));
-        for datagram in fleet.take_captured() {
+        for datagram in fleet.take_captured_datagrams() {
             count(&mut outbound, datagram.to.ip(), &datagram.bytes);
         }
         let (inbound, outbound) = (inbound[&source.ip()], outbound.get(&source.ip()).copied().unwrap_or_default());

@@ -35,7 +35,7 @@ fn receives_table_of_2000_hosts() {
 }
 
 #[test]
-fn client_errors_are_distinguished() {
+fn client_failures_map_to_distinct_errors() {
     let daemon = FakeDaemon::with_behavior(Behavior::Always(Reply::Refused("not now".to_owned())));
     let error = connect(&daemon).unwrap().place(&[]).expect_err("refused");
     assert!(matches!(&error, ClientError::Refused(reason) if reason == "not now"), "{error}");

@@ -16,7 +16,7 @@ fn check_rejected(arguments: &str, code: i32, message: &str, hint: &str) {
 }
 
 #[test]
-fn missing_daemon_exits_3_and_lists_attempts() {
+fn missing_daemon_exits_3_and_lists_sockets_tried() {
     let sandbox = Sandbox::new();
     let unused_port = free_port();
     let outcome = sandbox.run(&format!("query -p {unused_port}"));

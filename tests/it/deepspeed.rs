@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use peermon::cli::render::deepspeed::Selection;
-use peermon::facts::{Gpu, GpuUnusable, GpuVendor, Gpus, HostFacts};
+use peermon::cli::render::deepspeed::GpuSelection;
+use peermon::facts::{Gpu, GpuUnusableReason, GpuVendor, Gpus, HostFacts};
 use peermon::model::HostView;
 
 use crate::command::{check_failure, run_against};
@@ -18,11 +18,11 @@ fn host(address: &str, gpus: &str) -> HostView {
         memory_total_bytes: Some(1 << 34),
         memory_free_bytes: Some(1 << 34),
         free: Some(!"#x".contains(kind)),
-        unusable: (kind == 'x').then_some(GpuUnusable::Failed),
+        unusable: (kind == 'x').then_some(GpuUnusableReason::Failed),
         ..Gpu::default()
     };
     let mut facts = HostFacts::default();
-    Gpus { trouble: None, list: gpus.chars().map(gpu).collect() }.add_to(&mut facts);
+    Gpus { trouble: None, list: gpus.chars().map(gpu).collect() }.add_to_facts(&mut facts);
     let mut optional_facts = facts.metadata_facts;
     facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
     let address = address.parse().unwrap();
@@ -30,7 +30,7 @@ fn host(address: &str, gpus: &str) -> HostView {
 }
 
 #[test]
-fn selects_free_gpus() {
+fn deepspeed_output_selects_free_gpus() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("hosts");
     for (gpus, options, slots, devices) in [
@@ -52,8 +52,8 @@ fn selects_free_gpus() {
 }
 
 #[test]
-fn prefers_granted_gpus() {
-    assert_eq!(Selection::new(&host("10.0.0.1", "..#."), None, Some(2), 0b1100).devices, [2, 3]);
+fn deepspeed_output_prefers_reserved_gpus() {
+    assert_eq!(GpuSelection::new(&host("10.0.0.1", "..#."), None, Some(2), 0b1100).devices, [2, 3]);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn warns_if_host_file_cannot_select_gpus() {
 }
 
 #[test]
-fn rejects_unusable_include() {
+fn print_include_option_requires_deepspeed_host_file() {
     let daemon = FakeDaemon::with_hosts(vec![host("fd00::1", "#.")]);
     for options in ["--format deepspeed -", "/missing/hosts"] {
         let outcome = run_against(&daemon, &format!("mpigen --print-include {options}"));

@@ -41,7 +41,7 @@ fn corpus_stays_small() {
 }
 
 #[test]
-fn libfuzzer_has_same_targets() {
+fn libfuzzer_targets_match_built_in_fuzz_targets() {
     let dir = fuzz_dir();
     let stems = |dir: &str, extension: &str| -> BTreeSet<String> {
         let entries = fs::read_dir(fuzz_dir().join(dir)).unwrap();

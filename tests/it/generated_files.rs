@@ -102,7 +102,7 @@ fn python_attribute(field: &Field) -> String {
 
 /// Every list of fields is derived from the facts, so a new field has to be added in one place only.
 #[test]
-fn field_names_are_defined_only_in_facts() {
+fn field_names_are_defined_only_in_facts_module() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     // Use only names that are unlikely to appear for other reasons.
     let distinctive_names =
@@ -120,7 +120,7 @@ fn field_names_are_defined_only_in_facts() {
 
 /// An unknown value is shown as null, ? or None. A field that is always known has a non-optional type.
 #[test]
-fn may_be_unknown_flag_matches_field_values() {
+fn fields_marked_optional_are_those_that_can_be_unknown() {
     let without_metrics = without_metrics(host("a"));
     for field in FIELDS {
         assert_eq!(field.value(&without_metrics) == Value::Unknown, field.may_be_unknown, "{field}");

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
 use peermon::facts::{
-    DiskSpace, Field, Gpu, Gpus, HostFacts, HostFlags, PlacedJobs, Presence, Pressure, TMP, Value, add_custom_facts,
-    recent_load,
+    DiskSpace, Field, Gpu, Gpus, HostFacts, HostFlags, PlacedJobs, Pressure, TMP_DIR_NAME, UserPresence, Value,
+    add_custom_facts, recent_load,
 };
 use peermon::model::{HostView, NodeId, OptionalFacts};
-use peermon::sensors::{Slice, sample};
+use peermon::sensors::{SystemdSlice, sample};
 
 #[test]
 fn pressure_users_and_flags_reach_peers() {
@@ -30,11 +30,11 @@ fn pressure_users_and_flags_reach_peers() {
     }
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     let peer_view = |fleet: &Fleet| fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
-    fleet.set_facts(0, sample(root.path(), Slice::Host)).run_rounds(5);
+    fleet.set_facts(0, sample(root.path(), SystemdSlice::Host)).run_rounds(5);
     let view = peer_view(&fleet);
     assert_eq!(recent_load::from_host(&view), Some(300));
     assert_eq!(Pressure::from_host(&view), Some(Pressure { cpu: 71, memory: 0, io: 12 }));
-    assert_eq!(Presence::from_host(&view), Some(Presence { users: 1, console: true, is_avoided: true }));
+    assert_eq!(UserPresence::from_host(&view), Some(UserPresence { users: 1, console: true, should_avoid_host: true }));
     let flags = HostFlags {
         reports_pressure: true,
         reports_users: true,
@@ -52,7 +52,7 @@ fn pressure_users_and_flags_reach_peers() {
     ] {
         fs::write(root.path().join(name), text).unwrap();
     }
-    let idle_facts = sample(root.path(), Slice::Host);
+    let idle_facts = sample(root.path(), SystemdSlice::Host);
     assert_eq!(
         idle_facts.encode_report().0.len(),
         HostFacts { report_facts: OptionalFacts::default(), ..idle_facts.clone() }.encode_report().0.len() + 2
@@ -60,17 +60,17 @@ fn pressure_users_and_flags_reach_peers() {
     fleet.set_facts(0, idle_facts).run_rounds(5);
     let view = peer_view(&fleet);
     assert_eq!((recent_load::from_host(&view), Pressure::from_host(&view)), (Some(0), Some(Pressure::default())));
-    assert_eq!(Presence::from_host(&view), Some(Presence::default()));
+    assert_eq!(UserPresence::from_host(&view), Some(UserPresence::default()));
 }
 
 /// With every fact at its maximum size, the report and the metadata still hold all of them.
 #[test]
-fn maximum_size_facts_arrive_unchanged() {
-    let mut facts = sample(std::path::Path::new("/proc"), Slice::Host);
-    recent_load::add_to(&mut facts, u32::MAX);
-    Pressure { cpu: 100, memory: 100, io: 100 }.add_to(&mut facts);
+fn largest_host_facts_reach_peers_unchanged() {
+    let mut facts = sample(std::path::Path::new("/proc"), SystemdSlice::Host);
+    recent_load::add_to_facts(&mut facts, u32::MAX);
+    Pressure { cpu: 100, memory: 100, io: 100 }.add_to_facts(&mut facts);
     let names: Vec<String> = (0..20).map(|number| format!("user{number:03}")).collect();
-    Presence { users: 99, console: true, is_avoided: true }.add_to(&mut facts, &names);
+    UserPresence { users: 99, console: true, should_avoid_host: true }.add_to_facts(&mut facts, &names);
     let gpu = |number: u64| Gpu {
         model: format!("A GPU with a very long name, number {number}"),
         memory_total_bytes: Some((80 + number) << 30),
@@ -79,20 +79,20 @@ fn maximum_size_facts_arrive_unchanged() {
         free: Some(number.is_multiple_of(2)),
         ..Gpu::default()
     };
-    Gpus { trouble: None, list: (0..16).map(gpu).collect() }.add_to(&mut facts);
+    Gpus { trouble: None, list: (0..16).map(gpu).collect() }.add_to_facts(&mut facts);
     let custom_facts = (0..8).map(|number| format!("own_fact_{number:07}=0.{number}234567").parse().unwrap());
     add_custom_facts(&custom_facts.collect::<Vec<_>>(), &mut facts);
     let disk_names = ["scratch_disk", "another_disk", "and_one_more", "the_last_one"];
-    let free_space = std::iter::once(TMP).chain(disk_names).map(|name| (name, Some(1 << 40))).collect();
-    DiskSpace { swap_used: Some(1 << 40), free: free_space }.add_to(&mut facts);
+    let free_space = std::iter::once(TMP_DIR_NAME).chain(disk_names).map(|name| (name, Some(1 << 40))).collect();
+    DiskSpace { swap_used: Some(1 << 40), free: free_space }.add_to_facts(&mut facts);
     let placement = |host: u8| PlacedJobs { target: NodeId::from_bytes([host; 6]), jobs: 200, age_seconds: 200 };
-    PlacedJobs::add_to(&(0..9).map(placement).collect::<Vec<_>>(), &mut facts);
+    PlacedJobs::add_to_facts(&(0..9).map(placement).collect::<Vec<_>>(), &mut facts);
 
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     fleet.set_facts(0, facts.clone()).run_rounds(5);
     let view = fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
     assert_eq!(
-        (recent_load::from_host(&view), Presence::from_host(&view).map(|presence| presence.users)),
+        (recent_load::from_host(&view), UserPresence::from_host(&view).map(|presence| presence.users)),
         (Some(u32::MAX), Some(63))
     );
     // The daemon adds facts of its own about GPU use.
@@ -115,7 +115,7 @@ fn gpu_counts_match_gpu_list() {
         vec![gpu(Some(true)); 8],
     ] {
         let mut facts = HostFacts::default();
-        Gpus { trouble: None, list }.add_to(&mut facts);
+        Gpus { trouble: None, list }.add_to_facts(&mut facts);
         let mut optional_facts = facts.metadata_facts;
         facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
         let host = HostView { further: optional_facts, ..crate::rows::host("a") };

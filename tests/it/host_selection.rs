@@ -27,7 +27,7 @@ fn ssh_destination(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> O
 }
 
 #[test]
-fn sticky_picks_same_host_for_any_seed() {
+fn sticky_option_picks_same_host_for_any_random_seed() {
     let (sandbox, daemon) = (Sandbox::new(), lab_with_ties());
     let chosen_hosts = |options: &str| -> BTreeSet<String> {
         (0..10).map(|seed| ssh_destination(&sandbox, &daemon, &format!("--seed {seed} {options}")).stdout).collect()
@@ -41,7 +41,7 @@ fn sticky_picks_same_host_for_any_seed() {
 }
 
 #[test]
-fn back_returns_to_previous_host_while_known() {
+fn back_option_reuses_previous_host_if_still_listed() {
     let (sandbox, daemon) = (Sandbox::new(), lab_with_ties());
     check_failure(&ssh_destination(&sandbox, &daemon, "--back"), 125, "no previous host is recorded", "best host");
     let first = ssh_destination(&sandbox, &daemon, "--exclude node0,node1").stdout;
@@ -69,7 +69,7 @@ fn pool_name_may_follow_at_sign() {
 }
 
 #[test]
-fn check_options_report_match_in_exit_code() {
+fn query_check_options_report_match_in_exit_code() {
     let daemon = FakeDaemon::with_hosts(vec![host_with_load("here", 3.0, 8, 64)]);
     let query = |option: &str| {
         let outcome = run_against(&daemon, &format!("query {option}"));
@@ -88,7 +88,7 @@ fn check_options_report_match_in_exit_code() {
 }
 
 #[test]
-fn filters_apply_to_ineligible_hosts_with_all() {
+fn all_option_applies_filters_to_ineligible_hosts() {
     let dead_host = HostView { state: HostState::Dead, ..host_with_load("gone", 0.0, 64, 512) };
     let collector = HostView { collector: true, ..host_with_load("server", 0.0, 4, 8) };
     let daemon = FakeDaemon::with_hosts(vec![
@@ -132,7 +132,7 @@ fn unsaved_drain_change_reports_disk_error() {
 }
 
 #[test]
-fn wait_explains_shortage_and_times_out() {
+fn wait_option_explains_host_shortage_and_times_out() {
     let daemon = lab_with_ties();
     let outcome = run_against(&daemon, "query --where cores>=99 --wait 1");
     assert_eq!(outcome.code, Some(4));
@@ -175,7 +175,7 @@ fn gpu_slots_count_free_gpus_and_skip_other_hosts() {
 #[test]
 fn every_command_excludes_drained_host() {
     let mut facts = HostFacts::default();
-    Drain::new("ada", "new disk", 60, Some(100)).add_to(&mut facts);
+    Drain::new("ada", "new disk", 60, Some(100)).add_to_facts(&mut facts);
     let drained = HostView { not_offered: true, further: facts.metadata_facts, ..host_with_load("best", 0.0, 64, 512) };
     let daemon = FakeDaemon::with_hosts(vec![drained, host_with_load("next", 2.0, 8, 64)]);
     for command in ["query", "mpigen -i --format hosts -I", "ssh -i"] {

@@ -120,7 +120,7 @@ fn stop_ends_only_the_selected_private_daemon() {
 }
 
 #[test]
-fn damaged_history_is_set_aside() {
+fn corrupt_history_file_is_moved_aside() {
     let mut host = new_host();
     fs::write(state_file(&host, "history.unreadable.1"), "earlier").unwrap();
     fs::write(state_file(&host, "history"), "cut").unwrap();
@@ -157,7 +157,7 @@ fn history_survives_clock_set_back() {
 }
 
 #[test]
-fn reload_names_settings_that_need_a_restart() {
+fn reload_lists_settings_that_need_a_restart() {
     let mut host = new_host();
     restart(&mut host);
     host.write(".config/peermon/peermon.toml", "[host]\ncollector = true\ncores = 1\n");
@@ -205,7 +205,7 @@ fn ninth_custom_fact_is_dropped_and_logged() {
 }
 
 #[test]
-fn slots_count_cores_or_warn_about_threads() {
+fn slot_count_uses_physical_cores_or_warns() {
     let mut host = new_host();
     restart(&mut host);
     for (options, slots, warns) in [
@@ -232,7 +232,7 @@ fn inventory_has_empty_groups_and_no_reserved_keys() {
 }
 
 #[test]
-fn explain_mentions_blocked_tasks() {
+fn explain_option_mentions_blocked_tasks() {
     let mut host = new_host();
     for (running, is_blocked) in [(1, true), (10, false)] {
         host.write("proc/loadavg", format!("9.10 9.00 9.00 {running}/100 7\n"));

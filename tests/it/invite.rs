@@ -234,7 +234,7 @@ fn join_transfers_key_and_connects_daemons() {
 }
 
 #[test]
-fn existing_key_needs_replace_and_code_stays_valid() {
+fn join_over_existing_key_needs_replace_and_keeps_code() {
     let (inviter, joiner) = (Host::new(2, 1).with_key().with_daemon(), Host::new(2, 2).with_key());
     let invitation = inviter.invite("");
     let code_at_host = format!("{}@{}", invitation.code, inviter.address);
@@ -263,7 +263,7 @@ fn join_replaces_key_of_host_without_peers() {
 }
 
 #[test]
-fn three_wrong_codes_cancel_but_typos_do_not_count() {
+fn three_wrong_codes_cancel_invite_but_typos_do_not() {
     let (inviter, joiner) = (Host::new(3, 1).with_key().with_daemon(), Host::new(3, 2));
     let mut invitation = inviter.invite("");
     let (right_code, wrong_code) = (invitation.code.clone(), invitation.wrong_code());

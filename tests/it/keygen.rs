@@ -13,7 +13,7 @@ fn generated_keys_are_valid_and_distinct() {
     let [first, second] = [(); 2].map(|()| Sandbox::new().run("keygen"));
     for Outcome { stdout, stderr, code } in [&first, &second] {
         assert_eq!((&**stderr, *code), ("", Some(0)));
-        assert!(Keyring::parse(stdout).unwrap().is_keyed());
+        assert!(Keyring::parse(stdout).unwrap().has_secret_key());
     }
     assert_ne!(first.stdout, second.stdout);
     assert_eq!(Sandbox::new().run("keygen -").stdout.lines().count(), first.stdout.lines().count());

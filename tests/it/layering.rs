@@ -323,7 +323,7 @@ fn paths_in_macros_and_attributes_are_detected() {
 }
 
 #[test]
-fn import_between_job_sides_is_detected() {
+fn import_from_job_caller_to_target_is_detected() {
     check_planted(
         "launch/job/caller/remote.rs",
         "use crate::launch::job::target::holder;",
@@ -391,7 +391,7 @@ fn comments_and_strings_are_not_imports() {
 
 /// Gossip relays facts as opaque bytes, so adding a fact must not change it or its tests.
 #[test]
-fn gossip_names_no_fact() {
+fn gossip_code_never_mentions_host_fact_fields() {
     let facts = fact_field_names();
     assert!(["load1_hundredths", "cores", "memory_total_mib", "labels"].iter().all(|fact| facts.contains(*fact)));
     for file in gossip_files() {
@@ -408,7 +408,7 @@ fn gossip_has_no_import_cycles() {
 }
 
 #[test]
-fn gossip_cycle_is_detected() {
+fn import_cycle_in_gossip_module_is_detected() {
     for (code, expected) in [
         ("use crate::cluster::gossip::{state::groups, join::seeds};", "join"),
         ("use super::super::context::Context;", "context"),

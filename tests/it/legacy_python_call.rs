@@ -58,7 +58,7 @@ fn python_runs_installed_executable_as_script() {
 }
 
 #[test]
-fn appended_archive_matches_script_source() {
+fn embedded_zip_contains_current_python_script() {
     let text = "import sys, zipfile; sys.stdout.write(zipfile.ZipFile('old-call.zip').read('__main__.py').decode())";
     let extraction = Command::new("python3")
         .args(["-c", text])

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use peermon::cli::render::metrics;
-use peermon::cluster::history::{History, STEP};
+use peermon::cluster::history::{History, STEP_DURATION};
 use peermon::model::{HistoryQuery, HostState, HostView, Timestamp};
 
 use crate::command::{check_failure, run_against};
@@ -127,10 +127,10 @@ fn saved_problem_events_stay_readable() {
     let bytes = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/history/problems.cbor")).unwrap();
     let file: ciborium::Value = ciborium::from_reader(&*bytes).unwrap();
     let (saved, now) = (file.as_map().unwrap()[1].1.as_bytes().unwrap(), Timestamp::from_micros(0));
-    let mut history = History::new(now, 24, false).restored(now, saved, Duration::ZERO).unwrap();
+    let mut history = History::new(now, 24, false).restore_from_bytes(now, saved, Duration::ZERO).unwrap();
     let still_failing = troubled_lab::hosts().into_iter().filter(|host| host.name.as_str() == "gpus");
-    history.record(now.after(STEP), still_failing);
-    let events = history.query(now.after(STEP), &HistoryQuery::Events).events;
+    history.record(now.after(STEP_DURATION), still_failing);
+    let events = history.query(now.after(STEP_DURATION), &HistoryQuery::Events).events;
     let events: Vec<_> = events.iter().map(|event| format!("{} {} {}", event.name, event.what, event.reason)).collect();
     let expected = [
         "node7 warning disk.scratch: scratch is full",

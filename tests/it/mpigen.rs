@@ -31,7 +31,7 @@ fn check_host_file(arguments: &str, expected: &str) {
 }
 
 #[test]
-fn manual_examples_work() {
+fn mpigen_manual_examples_work() {
     let sandbox = Sandbox::new();
     let daemon = FakeDaemon::with_hosts(lab());
     symlink(binary(), sandbox.home.path().join("autoMPIgen")).unwrap();
@@ -55,7 +55,7 @@ fn option_n_sets_host_count_and_defaults_to_1() {
 }
 
 #[test]
-fn slots_are_capped_at_8_times_median() {
+fn slots_are_capped_at_8_times_median_core_count() {
     let mut hosts: Vec<HostView> = (0..30).map(|number| host_with_load(&format!("node{number}"), 0.0, 8, 64)).collect();
     hosts.push(host_with_load("liar", 0.0, 65_536, 64));
     let daemon = FakeDaemon::with_hosts(hosts);
@@ -126,7 +126,7 @@ fn option_q_writes_one_slot_per_core() {
 }
 
 #[test]
-fn option_x_counts_cpus_and_exact_trims_last_host() {
+fn option_x_counts_cpus_and_exact_flag_trims_last_host() {
     check_host_file("-n 20 -q -x", "node1 slots=16\nnode2 slots=8\n");
     check_host_file("-n 20 -q -x --exact", "node1 slots=16\nnode2 slots=4\n");
     check_host_file("-n 16 -q -x", "node1 slots=16\n");
@@ -209,7 +209,7 @@ fn option_capital_i_shows_addresses_in_table() {
 }
 
 #[test]
-fn explain_writes_to_stderr_and_keeps_stdout() {
+fn explain_option_writes_only_to_stderr() {
     let expected = with_addresses("node1\n");
     for (arguments, stdout) in [
         ("mpigen --explain -", expected.as_str()),

@@ -131,7 +131,7 @@ fn render_notices() -> String {
 }
 
 #[test]
-fn notices_cover_every_linked_crate() {
+fn license_notices_cover_every_linked_crate() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(NOTICES_FILE);
     let generated = render_notices();
     for dependency in linked_dependencies() {

@@ -68,7 +68,7 @@ fn order_matches_documented_ranking_example() {
 }
 
 #[test]
-fn same_seed_gives_same_order() {
+fn same_random_seed_gives_same_host_order() {
     let hosts: Vec<HostView> = (0..20).map(|number| host(&format!("n{number}"))).collect();
     let daemon = FakeDaemon::with_hosts(hosts);
     let first = run_against(&daemon, "query -r --seed 7").stdout;
@@ -283,7 +283,7 @@ fn fields_are_listed_and_typos_get_suggestion() {
 }
 
 #[test]
-fn explain_shows_costs_and_exclusion_reasons() {
+fn explain_option_shows_costs_and_exclusion_reasons() {
     let outcome = run_against(&FakeDaemon::with_hosts(lab()), "query --explain --cpu-delta 0 --seed 1");
     assert_eq!(
         outcome.stderr,
@@ -321,7 +321,7 @@ balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is b
 }
 
 #[test]
-fn explain_shows_core_cap_of_large_host() {
+fn explain_option_shows_capped_cores_of_large_host() {
     let hosts =
         vec![host_with_load("a", 0.0, 8, 64), host_with_load("b", 0.0, 8, 64), host_with_load("liar", 0.0, 65_536, 64)];
     let explanation = run_against(&FakeDaemon::with_hosts(hosts), "query --explain").stderr;
@@ -334,7 +334,7 @@ fn explain_shows_core_cap_of_large_host() {
 }
 
 #[test]
-fn explain_shows_matching_exclude_pattern() {
+fn explain_option_shows_matching_exclude_pattern() {
     let outcome = run_against(&FakeDaemon::with_hosts(lab()), "query --explain --exclude a,B.lab.test,c,d");
     let reasons: Vec<&str> =
         outcome.stderr.lines().filter_map(|line| line.split_once("matches ")).map(|(_, reason)| reason).collect();
@@ -484,7 +484,7 @@ fn check_health(reply: Behavior, is_healthy: bool, message: &str) {
 }
 
 #[test]
-fn health_fails_only_if_unresponsive_or_stalled() {
+fn health_check_fails_only_if_unresponsive_or_stalled() {
     let stalled_status = |stalled_hundredths, interval_hundredths| {
         Behavior::Status(Box::new(DaemonStatus {
             core_moved_hundredths: stalled_hundredths,

@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use peermon::facts::{Drain, HostFacts, Presence, Pressure};
+use peermon::facts::{Drain, HostFacts, Pressure, UserPresence};
 use peermon::model::{HostState, HostView};
-use peermon::scheduler::placement::{ClassicKey, Criteria, Exclusion, HostPattern, Policy, Ranked, pick, rank};
+use peermon::scheduler::placement::{
+    ClassicPolicySortKey, ExclusionReason, HostPattern, Policy, RankedHost, SelectionCriteria, pick_best_hosts, rank,
+};
 use proptest::prelude::*;
 
 use crate::rows::{host, host_with_load};
 
-const BALANCED: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
-const CPU: Policy = Policy::Cpu { delta: Policy::CPU_DELTA };
-const MEMORY: Policy = Policy::Memory { delta_bytes: Policy::MEM_DELTA_BYTES };
+const BALANCED: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
+const CPU: Policy = Policy::Cpu { delta: Policy::DEFAULT_CPU_DELTA };
+const MEMORY: Policy = Policy::Memory { delta_bytes: Policy::DEFAULT_MEM_DELTA_BYTES };
 
 /// Checks that exactly these orders occur over many seeds. An order is the concatenation of the host names.
 #[track_caller]
@@ -22,7 +24,10 @@ fn check_orders(hosts: &[HostView], policy: Policy, expected: &[&str]) {
 }
 
 fn ranked_names(hosts: &[HostView], policy: Policy, seed: u64) -> String {
-    pick(hosts, &Criteria::any_host(policy), usize::MAX, seed).iter().map(|host| host.name.as_str()).collect()
+    pick_best_hosts(hosts, &SelectionCriteria::any_host(policy), usize::MAX, seed)
+        .iter()
+        .map(|host| host.name.as_str())
+        .collect()
 }
 
 fn as_late(host: HostView) -> HostView {
@@ -40,7 +45,7 @@ fn lab() -> Vec<HostView> {
 }
 
 #[test]
-fn balanced_cost_includes_new_job() {
+fn balanced_policy_cost_includes_the_new_job() {
     // a: 1.2/4 + 1/8 = 0.425. b: 1/2 + 1/2 = 1.0. c: 7/32 + 1/128 = 0.2266. d: 6/32 + 1/128 = 0.1953.
     let hosts = lab();
     let costs: Vec<f64> = hosts.iter().map(|host| BALANCED.cost(host).total()).collect();
@@ -66,7 +71,7 @@ fn cpu_cost_is_load_plus_pending_per_core() {
 }
 
 #[test]
-fn ties_are_relative_to_best_remaining_cost() {
+fn tie_threshold_follows_cheapest_remaining_host() {
     // 0.00, 0.08, 0.16 with delta 0.1: when a is taken, b and c are within 0.1 of each other.
     let hosts = [host_with_load("a", 0.0, 1, 8), host_with_load("b", 0.08, 1, 8), host_with_load("c", 0.16, 1, 8)];
     check_orders(&hosts, CPU, &["abc", "acb", "bac"]);
@@ -92,19 +97,19 @@ fn random_policy_treats_all_hosts_equally() {
 }
 
 #[test]
-fn classic_matches_peermon_1_1_and_ignores_pending() {
+fn classic_policy_ranks_like_1_1_ignoring_pending_jobs() {
     let classic = |key| Policy::Classic { key, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB };
     // both: a -26,800,000; b -17,000,000; c k = floor((8,388,608 + 500,000) / 1,000,000) = 8: -8,000,000; d as c.
     let pending = HostView { pending_hundredths: 800, ..host_with_load("d", 0.0, 8, 8) };
     let hosts =
         [host_with_load("a", 4.0, 8, 128), host_with_load("b", 0.0, 8, 16), host_with_load("c", 0.0, 8, 8), pending];
-    check_orders(&hosts, classic(ClassicKey::Both), &["abcd", "abdc"]);
-    check_orders(&hosts, classic(ClassicKey::Memory), &["abcd", "abdc"]);
-    check_orders(&hosts, classic(ClassicKey::Cpu), &["bcda", "bdca", "cbda", "cdba", "dbca", "dcba"]);
+    check_orders(&hosts, classic(ClassicPolicySortKey::Both), &["abcd", "abdc"]);
+    check_orders(&hosts, classic(ClassicPolicySortKey::Memory), &["abcd", "abdc"]);
+    check_orders(&hosts, classic(ClassicPolicySortKey::Cpu), &["bcda", "bdca", "cbda", "cdba", "dbca", "dcba"]);
 }
 
 #[test]
-fn late_hosts_rank_last_within_their_tie() {
+fn hosts_with_overdue_reports_rank_last_among_ties() {
     let hosts = [
         as_late(host_with_load("a", 0.0, 1, 8)),
         host_with_load("b", 0.05, 1, 8),
@@ -124,7 +129,7 @@ fn unknown_memory_ranks_last() {
 
 /// Counts how often, over 1000 seeds, a host whose name starts with `prefix` ranks first.
 fn count_first_ranked(hosts: &[HostView], policy: Policy, prefix: &str) -> usize {
-    let first_name = |seed| rank(hosts, &Criteria::any_host(policy), seed).eligible[0].host.name.to_string();
+    let first_name = |seed| rank(hosts, &SelectionCriteria::any_host(policy), seed).eligible[0].host.name.to_string();
     (0..1_000).filter(|seed| first_name(*seed).starts_with(prefix)).count()
 }
 
@@ -137,23 +142,23 @@ fn identical_hosts(prefix: &str, count: usize, load: f64, cores: u32, memory_gib
 fn cores_are_capped_at_8_times_median() {
     let hosts = [identical_hosts("node", 3, 0.0, 8, 64), identical_hosts("liar", 1, 0.0, 65_536, 64)].concat();
     let inflated_cores_and_cost = |policy| {
-        let ranking = rank(&hosts, &Criteria::any_host(policy), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), 1);
         let inflated = *ranking.eligible.iter().find(|ranked| ranked.host.name.as_str() == "liar0").unwrap();
         (inflated.cores, inflated.cost.total())
     };
     // 1/64 + 1/64
     assert_eq!(inflated_cores_and_cost(BALANCED), (64, 0.031_25));
     assert_eq!(inflated_cores_and_cost(CPU), (64, 0.0));
-    let classic = Policy::Classic { key: ClassicKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB };
+    let classic = Policy::Classic { key: ClassicPolicySortKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB };
     assert_eq!(inflated_cores_and_cost(classic).0, 65_536);
     // A capped host keeps its real utilisation, here 32 of 128 cores: (32 * 64/128 + 1) / 64 + 1/64
     let hosts = [identical_hosts("node", 3, 0.0, 8, 64), identical_hosts("server", 1, 32.0, 128, 64)].concat();
-    let ranking = rank(&hosts, &Criteria::any_host(BALANCED), 1);
+    let ranking = rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1);
     assert_eq!(ranking.eligible[3].cost.total(), 0.281_25);
 }
 
 #[test]
-fn large_idle_host_wins_in_proportion_to_cores() {
+fn idle_hosts_are_chosen_in_proportion_to_cores() {
     let check = |hosts: &[Vec<HostView>], expected: std::ops::RangeInclusive<usize>| {
         let times_first = count_first_ranked(&hosts.concat(), BALANCED, "big");
         assert!(expected.contains(&times_first), "{times_first} of 1000, and not {expected:?}: {hosts:?}");
@@ -175,7 +180,7 @@ fn large_idle_host_wins_in_proportion_to_cores() {
 }
 
 #[test]
-fn zero_delta_gives_exact_order() {
+fn zero_tie_delta_orders_hosts_strictly_by_cost() {
     let hosts = [identical_hosts("node", 30, 0.0, 8, 64), identical_hosts("big", 1, 0.0, 64, 64)].concat();
     assert_eq!(count_first_ranked(&hosts, Policy::Balanced { delta: 0.0 }, "big"), 1_000);
 }
@@ -206,32 +211,32 @@ fn excluded_hosts_are_listed_with_reasons() {
         HostView { state: HostState::Left, ..host("left") },
         HostView { state: HostState::Dead, ..host("dead") },
     ];
-    let criteria = Criteria {
+    let criteria = SelectionCriteria {
         exclude: ["Excluded".parse().unwrap(), "short".parse().unwrap(), hosts[7].address.to_string().parse().unwrap()]
             .to_vec(),
         exclude_self: Some(local_host.id),
         max_age: Some(Duration::from_secs(60)),
-        ..Criteria::any_host(BALANCED)
+        ..SelectionCriteria::any_host(BALANCED)
     };
     let ranking = rank(&hosts, &criteria, 1);
     assert_eq!(ranking.eligible.iter().map(|ranked| ranked.host.name.as_str()).collect::<Vec<_>>(), ["good"]);
     let exclusions: Vec<_> =
         ranking.excluded.iter().map(|(host, reason)| (host.name.as_str(), reason.clone())).collect();
-    let excluded_by = |pattern: &str| Exclusion::ByPattern(pattern.to_owned());
+    let excluded_by = |pattern: &str| ExclusionReason::ByPattern(pattern.to_owned());
     assert_eq!(
         exclusions,
         [
             ("address", excluded_by(&hosts[7].address.to_string())),
-            ("collector", Exclusion::Collector),
-            ("cores", Exclusion::CoresUnknown),
+            ("collector", ExclusionReason::Collector),
+            ("cores", ExclusionReason::CoresUnknown),
             ("excluded", excluded_by("Excluded")),
-            ("load", Exclusion::LoadUnknown),
-            ("old", Exclusion::TooOld),
-            ("own", Exclusion::LocalHost),
+            ("load", ExclusionReason::LoadUnknown),
+            ("old", ExclusionReason::TooOld),
+            ("own", ExclusionReason::LocalHost),
             ("short.example.edu", excluded_by("short")),
-            ("suspect", Exclusion::Suspect),
-            ("left", Exclusion::Left),
-            ("dead", Exclusion::Dead),
+            ("suspect", ExclusionReason::Suspect),
+            ("left", ExclusionReason::Left),
+            ("dead", ExclusionReason::Dead),
         ]
     );
 }
@@ -245,12 +250,12 @@ fn host_with_unusable_address_is_excluded() {
     for address in ["127.0.0.1", "127.0.1.1", "::1", "169.254.9.9", "fe80::1", "0.0.0.0", "::", "224.0.0.1", "ff02::1"]
     {
         let hosts = [host("good"), host_at("odd", address)];
-        let ranking = rank(&hosts, &Criteria::any_host(BALANCED), 1);
-        assert_eq!(ranking.excluded, [(&hosts[1], Exclusion::UnusableAddress)], "{address}");
+        let ranking = rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1);
+        assert_eq!(ranking.excluded, [(&hosts[1], ExclusionReason::UnusableAddress)], "{address}");
     }
     // Loopback addresses are usable if the whole network runs on one machine, as in the demo.
     let hosts = [host_at("a", "127.0.0.1"), host_at("b", "127.0.0.2"), host_at("c", "::1")];
-    assert_eq!(rank(&hosts, &Criteria::any_host(BALANCED), 1).excluded, []);
+    assert_eq!(rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1).excluded, []);
 }
 
 fn any_policy() -> impl Strategy<Value = Policy> {
@@ -259,8 +264,12 @@ fn any_policy() -> impl Strategy<Value = Policy> {
         (0.0..2.0).prop_map(|delta| Policy::Cpu { delta }),
         (0u64..8 << 30).prop_map(|delta_bytes| Policy::Memory { delta_bytes }),
         Just(Policy::Random),
-        prop_oneof![Just(ClassicKey::Cpu), Just(ClassicKey::Memory), Just(ClassicKey::Both)]
-            .prop_map(|key| Policy::Classic { key, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB }),
+        prop_oneof![
+            Just(ClassicPolicySortKey::Cpu),
+            Just(ClassicPolicySortKey::Memory),
+            Just(ClassicPolicySortKey::Both)
+        ]
+        .prop_map(|key| Policy::Classic { key, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB }),
     ]
 }
 
@@ -289,7 +298,7 @@ proptest! {
     fn every_host_is_ranked_or_excluded_exactly_once(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
-        let ranking = rank(&hosts, &Criteria::any_host(policy), seed);
+        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), seed);
         let mut classified: Vec<*const HostView> = ranking.eligible.iter().map(|ranked| std::ptr::from_ref(ranked.host)).collect();
         prop_assert!(ranking.eligible.iter().all(|ranked| ranked.host.is_available()));
         prop_assert!(ranking.excluded.iter().all(|(host, _)| !host.is_available()));
@@ -305,27 +314,27 @@ proptest! {
         hosts in prop::collection::btree_map(0u32..1000, any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
         let mut hosts: Vec<HostView> = hosts.into_iter().map(|(number, row)| HostView { id: host(&format!("n{number}")).id, ..row }).collect();
-        let forwards: Vec<_> = rank(&hosts, &Criteria::any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
+        let forwards: Vec<_> = rank(&hosts, &SelectionCriteria::any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
         hosts.reverse();
-        let backwards: Vec<_> = rank(&hosts, &Criteria::any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
+        let backwards: Vec<_> = rank(&hosts, &SelectionCriteria::any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
         prop_assert_eq!(forwards, backwards);
     }
 
     #[test]
-    fn no_host_outranks_one_better_by_more_than_delta(
+    fn rank_order_deviates_from_cost_by_at_most_delta(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
-        let ranking = rank(&hosts, &Criteria::any_host(policy), seed);
+        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), seed);
         for (position, current) in ranking.eligible.iter().enumerate() {
             let remaining = &ranking.eligible[position..];
             let best = remaining.iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total())).unwrap();
-            let load = |ranked: &Ranked<'_>| CPU.cost(ranked.host).total();
+            let load = |ranked: &RankedHost<'_>| CPU.cost(ranked.host).total();
             let is_smaller = current.cores < best.cores || current.host.memory_available_mib < best.host.memory_available_mib;
             let is_as_idle = load(current) <= load(best) + policy.delta() + 1e-9;
             let is_only_smaller = matches!(policy, Policy::Balanced { .. }) && is_smaller && is_as_idle;
             let best = best.cost.total();
             prop_assert!(current.cost.total() <= best + policy.delta() || is_only_smaller);
-            let is_fresh_and_tied = |other: &Ranked<'_>| {
+            let is_fresh_and_tied = |other: &RankedHost<'_>| {
                 other.host.state == HostState::Fresh && other.cost.total() <= best + policy.delta()
             };
             prop_assert!(current.host.state == HostState::Fresh || !remaining.iter().any(is_fresh_and_tied));
@@ -333,12 +342,12 @@ proptest! {
     }
 
     #[test]
-    fn pick_returns_prefix_of_ranking(
+    fn picked_hosts_are_the_top_of_the_ranking(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64, count in 0usize..50,
     ) {
-        let criteria = Criteria::any_host(policy);
+        let criteria = SelectionCriteria::any_host(policy);
         let ranked = rank(&hosts, &criteria, seed).eligible;
-        let picked = pick(&hosts, &criteria, count, seed);
+        let picked = pick_best_hosts(&hosts, &criteria, count, seed);
         prop_assert_eq!(picked.len(), count.min(ranked.len()));
         prop_assert!(picked.iter().zip(&ranked).all(|(picked, ranked)| std::ptr::eq(*picked, ranked.host)));
     }
@@ -351,7 +360,7 @@ fn check_pattern(pattern_text: &str, name: &str, expected: bool) {
 }
 
 #[test]
-fn exclude_ignores_domain_if_one_side_has_none() {
+fn exclude_pattern_ignores_domain_if_a_name_is_short() {
     check_pattern("node1", "node1", true);
     check_pattern("node1.cs.example.edu", "node1", true);
     check_pattern("node1", "node1.cs.example.edu", true);
@@ -369,45 +378,48 @@ fn exclude_ignores_domain_if_one_side_has_none() {
 }
 
 #[test]
-fn console_user_adds_penalty_except_in_classic() {
+fn console_user_adds_cost_except_in_classic_policy() {
     let with_console_user = |is_avoided: bool, host: HostView| {
         let mut facts = HostFacts::default();
-        Presence { users: 1, console: true, is_avoided }.add_to(&mut facts, &[]);
+        UserPresence { users: 1, console: true, should_avoid_host: is_avoided }.add_to_facts(&mut facts, &[]);
         HostView { further: facts.report_facts, ..host }
     };
     let occupied = with_console_user(true, host_with_load("a", 0.2, 4, 8));
     // 1.2/4 + 1 + 1/8
     assert!((BALANCED.cost(&occupied).total() - 1.425).abs() < 1e-12);
     assert!((CPU.cost(&occupied).total() - 1.05).abs() < 1e-12);
-    let classic = Policy::Classic { key: ClassicKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB };
+    let classic = Policy::Classic { key: ClassicPolicySortKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB };
     assert_eq!(classic.cost(&occupied), classic.cost(&host_with_load("a", 0.2, 4, 8)));
     assert_eq!(
         BALANCED.cost(&with_console_user(false, host_with_load("a", 0.2, 4, 8))),
         BALANCED.cost(&host_with_load("a", 0.2, 4, 8))
     );
     let mut facts = HostFacts::default();
-    Drain::new("ada", "new disk", 0, None).add_to(&mut facts);
+    Drain::new("ada", "new disk", 0, None).add_to_facts(&mut facts);
     let drained = HostView { not_offered: facts.refuses_work, further: facts.metadata_facts, ..occupied.clone() };
     assert_eq!(
-        rank(&[drained], &Criteria::any_host(BALANCED), 1).excluded[0].1,
-        Exclusion::Drained("new disk".to_owned())
+        rank(&[drained], &SelectionCriteria::any_host(BALANCED), 1).excluded[0].1,
+        ExclusionReason::Drained("new disk".to_owned())
     );
     let unavailable = HostView { not_offered: true, ..occupied };
-    assert_eq!(rank(&[unavailable], &Criteria::any_host(BALANCED), 1).excluded[0].1, Exclusion::ConsoleInUse);
+    assert_eq!(
+        rank(&[unavailable], &SelectionCriteria::any_host(BALANCED), 1).excluded[0].1,
+        ExclusionReason::ConsoleInUse
+    );
 }
 
 #[test]
-fn thrashing_host_is_excluded_except_in_classic() {
+fn thrashing_host_is_excluded_except_in_classic_policy() {
     let with_pressure = |name: &str, memory: u8| {
         let mut facts = HostFacts::default();
-        Pressure { cpu: 100, memory, io: 0 }.add_to(&mut facts);
+        Pressure { cpu: 100, memory, io: 0 }.add_to_facts(&mut facts);
         HostView { further: facts.report_facts, ..host(name) }
     };
     let hosts = [with_pressure("waits", 19), with_pressure("swaps", 20)];
-    let ranking = rank(&hosts, &Criteria::any_host(BALANCED), 1);
+    let ranking = rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1);
     assert_eq!((ranking.eligible[0].host.name.as_str(), ranking.eligible.len()), ("waits", 1));
     let reason = ranking.excluded[0].1.to_string();
     assert_eq!(reason, "short of memory: all tasks are stalled 20% of the time");
-    let classic = Policy::Classic { key: ClassicKey::Cpu, memory_step_kib: 1 };
-    assert_eq!(rank(&hosts, &Criteria::any_host(classic), 1).eligible.len(), 2);
+    let classic = Policy::Classic { key: ClassicPolicySortKey::Cpu, memory_step_kib: 1 };
+    assert_eq!(rank(&hosts, &SelectionCriteria::any_host(classic), 1).eligible.len(), 2);
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session, new_key_file};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, RejectReason, Session, new_key_file};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Destination, KnownVersion, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp,
@@ -65,13 +65,13 @@ impl Host {
         self.session.hello(NOW, receiver.address).datagrams.remove(0)
     }
 
-    fn receive(&mut self, source: &Member, datagram: &[u8]) -> Result<Opened, Reject> {
+    fn receive(&mut self, source: &Member, datagram: &[u8]) -> Result<DecryptedDatagram, RejectReason> {
         self.session.open(NOW, source.address, datagram)
     }
 
     fn reply_to_hello(&mut self, source: &Member, hello: &[u8]) -> Vec<u8> {
         match self.receive(source, hello) {
-            Ok(Opened::Hello { reply }) => reply,
+            Ok(DecryptedDatagram::Hello { reply }) => reply,
             other => panic!("no hello: {other:?}"),
         }
     }
@@ -106,9 +106,14 @@ fn any_message() -> impl Strategy<Value = Message> {
 }
 
 #[track_caller]
-fn check_message(opened: Result<Opened, Reject>, source: &Member, is_member: bool, expected: &Message) {
+fn check_message(
+    opened: Result<DecryptedDatagram, RejectReason>,
+    source: &Member,
+    is_member: bool,
+    expected: &Message,
+) {
     match opened {
-        Ok(Opened::Message { sender, message }) => {
+        Ok(DecryptedDatagram::Message { sender, message }) => {
             assert_eq!(&message, expected);
             assert_eq!((sender.address, sender.session), (source.address, source.session));
             assert_eq!(sender.member, is_member.then_some(source.id));
@@ -129,7 +134,7 @@ fn members_and_unknown_peers_are_distinguished() {
 }
 
 #[test]
-fn handshake_reveals_session_in_76_byte_datagrams() {
+fn handshake_exchanges_session_id_in_76_byte_datagrams() {
     let (mut a, mut b) = (Host::new(1, 0xa), Host::new(2, 0xb));
     let hello = a.hello_to(&b.member);
     let welcome = b.reply_to_hello(&a.member, &hello);
@@ -137,33 +142,33 @@ fn handshake_reveals_session_in_76_byte_datagrams() {
     let opened = a.receive(&b.member, &welcome);
     assert_eq!(
         opened,
-        Ok(Opened::Welcome { address: b.member.address, session: b.member.session, verified: Vec::new() })
+        Ok(DecryptedDatagram::Welcome { address: b.member.address, session: b.member.session, verified: Vec::new() })
     );
 }
 
 #[test]
-fn unsolicited_repeated_or_late_welcome_is_rejected() {
+fn unsolicited_or_stale_handshake_reply_is_rejected() {
     let (mut a, mut b, c) = (Host::new(1, 0xa), Host::new(2, 0xb), Host::new(3, 0xc));
     let hello = a.hello_to(&b.member);
     let welcome = b.reply_to_hello(&a.member, &hello);
-    assert_eq!(a.receive(&c.member, &welcome), Err(Reject::Unasked), "another address");
+    assert_eq!(a.receive(&c.member, &welcome), Err(RejectReason::Unasked), "another address");
     assert!(a.receive(&b.member, &welcome).is_ok());
-    assert_eq!(a.receive(&b.member, &welcome), Err(Reject::Unasked), "twice");
+    assert_eq!(a.receive(&b.member, &welcome), Err(RejectReason::Unasked), "twice");
     a.hello_to(&b.member);
-    assert_eq!(a.receive(&b.member, &welcome), Err(Reject::Unasked), "the welcome to an earlier hello");
+    assert_eq!(a.receive(&b.member, &welcome), Err(RejectReason::Unasked), "the welcome to an earlier hello");
 
     let hello = a.hello_to(&b.member);
     let welcome = b.reply_to_hello(&a.member, &hello);
     let after_timeout = NOW.after(Duration::from_secs(6));
-    assert_eq!(a.session.open(after_timeout, b.member.address, &welcome), Err(Reject::Unasked), "long after");
+    assert_eq!(a.session.open(after_timeout, b.member.address, &welcome), Err(RejectReason::Unasked), "long after");
 }
 
 #[test]
-fn host_rejects_its_own_hello() {
+fn host_rejects_its_own_handshake_request() {
     let mut a = Host::new(1, 0xa);
     let local_member = a.member.clone();
     let hello = a.hello_to(&local_member);
-    assert_eq!(a.receive(&local_member, &hello), Err(Reject::OwnSession));
+    assert_eq!(a.receive(&local_member, &hello), Err(RejectReason::OwnSession));
 }
 
 #[test]
@@ -194,34 +199,46 @@ fn datagram_is_bound_to_receiver_session_network_and_key() {
     let (mut a, b) = connected_pair();
     let data = a.seal_for(&b.member, &Message::Heartbeat);
     let hello = a.hello_to(&b.member);
-    let check = |mut other_receiver: Host, data_reason, hello_reason: Option<Reject>| {
+    let check = |mut other_receiver: Host, data_reason, hello_reason: Option<RejectReason>| {
         other_receiver = other_receiver.with_peer(&a);
         assert_eq!(other_receiver.receive(&a.member, &data), Err(data_reason));
         assert_eq!(other_receiver.receive(&a.member, &hello).err(), hello_reason);
     };
-    check(Host::new(3, 0xc), Reject::DoesNotOpen, None);
-    check(Host::new(2, 0xbb), Reject::DoesNotOpen, None);
-    check(Host::in_network("lob", test_keyring(&[1]), 2, 0xb), Reject::DoesNotOpen, Some(Reject::DoesNotOpen));
-    check(Host::in_network("lab", test_keyring(&[2]), 2, 0xb), Reject::UnknownKey, Some(Reject::UnknownKey));
-    check(Host::in_network("lab", Keyring::open("lab"), 2, 0xb), Reject::UnknownKey, Some(Reject::UnknownKey));
+    check(Host::new(3, 0xc), RejectReason::DoesNotOpen, None);
+    check(Host::new(2, 0xbb), RejectReason::DoesNotOpen, None);
+    check(
+        Host::in_network("lob", test_keyring(&[1]), 2, 0xb),
+        RejectReason::DoesNotOpen,
+        Some(RejectReason::DoesNotOpen),
+    );
+    check(
+        Host::in_network("lab", test_keyring(&[2]), 2, 0xb),
+        RejectReason::UnknownKey,
+        Some(RejectReason::UnknownKey),
+    );
+    check(
+        Host::in_network("lab", Keyring::for_open_network("lab"), 2, 0xb),
+        RejectReason::UnknownKey,
+        Some(RejectReason::UnknownKey),
+    );
 }
 
 #[test]
 fn keyed_and_open_networks_reject_each_other() {
     let mut keyed_host = Host::new(1, 0xa);
-    let mut open_host = Host::in_network("lab", Keyring::open("lab"), 2, 0xb);
+    let mut open_host = Host::in_network("lab", Keyring::for_open_network("lab"), 2, 0xb);
     for _ in 0..3 {
         let (hello, data) =
             (open_host.hello_to(&keyed_host.member), open_host.seal_for(&keyed_host.member, &Message::Heartbeat));
-        assert_eq!(keyed_host.receive(&open_host.member, &hello), Err(Reject::UnknownKey));
-        assert_eq!(keyed_host.receive(&open_host.member, &data), Err(Reject::UnknownKey));
+        assert_eq!(keyed_host.receive(&open_host.member, &hello), Err(RejectReason::UnknownKey));
+        assert_eq!(keyed_host.receive(&open_host.member, &data), Err(RejectReason::UnknownKey));
         let (hello, data) =
             (keyed_host.hello_to(&open_host.member), keyed_host.seal_for(&open_host.member, &Message::Heartbeat));
-        assert_eq!(open_host.receive(&keyed_host.member, &hello), Err(Reject::UnknownKey));
-        assert_eq!(open_host.receive(&keyed_host.member, &data), Err(Reject::UnknownKey));
+        assert_eq!(open_host.receive(&keyed_host.member, &hello), Err(RejectReason::UnknownKey));
+        assert_eq!(open_host.receive(&keyed_host.member, &data), Err(RejectReason::UnknownKey));
     }
     for (host, sender) in [(&keyed_host, &open_host), (&open_host, &keyed_host)] {
-        let [reject] = host.session.rejects().try_into().unwrap();
+        let [reject] = host.session.reject_counts().try_into().unwrap();
         assert_eq!((reject.reason.as_str(), reject.count), ("unknown_key", 6));
         assert_eq!(reject.last_sender, Some(sender.member.address.ip()));
     }
@@ -240,37 +257,37 @@ fn first_failed_check_determines_reject_reason() {
     let zero_session = [&datagram[..4], &[0; 8], &datagram[12..]].concat();
     let oversized = [&datagram[..], &[0; 1_400]].concat();
     let cases = [
-        (with_byte(0, b'G'), Reject::NotOurs),
-        (with_byte(1, 3), Reject::NewerVersion),
-        (with_byte(1, 1), Reject::OlderVersion),
-        (with_byte(1, 0), Reject::NotOurs),
-        (with_byte(1, 200), Reject::NotOurs),
-        (with_byte(2, 0), Reject::NotOurs),
-        (with_byte(2, 4), Reject::NotOurs),
-        (zero_session, Reject::NotOurs),
-        (datagram[..31].to_vec(), Reject::NotOurs),
-        (oversized, Reject::NotOurs),
-        (Vec::new(), Reject::NotOurs),
-        (with_byte(3, datagram[3] ^ 1), Reject::UnknownKey),
-        (receivers_own_session, Reject::OwnSession),
-        (with_byte(20, !datagram[20]), Reject::DoesNotOpen),
-        (datagram[..32].to_vec(), Reject::DoesNotOpen),
+        (with_byte(0, b'G'), RejectReason::NotOurs),
+        (with_byte(1, 3), RejectReason::NewerVersion),
+        (with_byte(1, 1), RejectReason::OlderVersion),
+        (with_byte(1, 0), RejectReason::NotOurs),
+        (with_byte(1, 200), RejectReason::NotOurs),
+        (with_byte(2, 0), RejectReason::NotOurs),
+        (with_byte(2, 4), RejectReason::NotOurs),
+        (zero_session, RejectReason::NotOurs),
+        (datagram[..31].to_vec(), RejectReason::NotOurs),
+        (oversized, RejectReason::NotOurs),
+        (Vec::new(), RejectReason::NotOurs),
+        (with_byte(3, datagram[3] ^ 1), RejectReason::UnknownKey),
+        (receivers_own_session, RejectReason::OwnSession),
+        (with_byte(20, !datagram[20]), RejectReason::DoesNotOpen),
+        (datagram[..32].to_vec(), RejectReason::DoesNotOpen),
     ];
     for (changed, reason) in &cases {
         assert_eq!(b.receive(&a.member, changed), Err(*reason), "{changed:02x?}");
     }
     assert!(b.receive(&a.member, &datagram).is_ok());
-    assert_eq!(b.receive(&a.member, &datagram), Err(Reject::Replay));
+    assert_eq!(b.receive(&a.member, &datagram), Err(RejectReason::Replay));
     assert_eq!(
         b.receive(&a.member, &with_byte(20, !datagram[20])),
-        Err(Reject::Replay),
+        Err(RejectReason::Replay),
         "replay is checked before decryption"
     );
 
     let other_subnet = NetworkList::new(vec![NetworkList::parse_line("198.51.100").unwrap()]);
     b.session.set_allowlist(other_subnet);
     for (changed, _) in cases {
-        assert_eq!(b.receive(&a.member, &changed), Err(Reject::Address), "the address is checked before parsing");
+        assert_eq!(b.receive(&a.member, &changed), Err(RejectReason::Address), "the address is checked before parsing");
     }
 }
 
@@ -291,9 +308,9 @@ fn replayed_traffic_is_never_accepted() {
     let mut other = Host::new(3, 0xc).with_peer(&a);
     let mut restarted = Host::new(2, 0xbb).with_peer(&a);
     let check = |host: &mut Host, hellos_answered: usize| {
-        let opened: Vec<Opened> =
+        let opened: Vec<DecryptedDatagram> =
             captured.iter().filter_map(|datagram| host.receive(&a.member, datagram).ok()).collect();
-        assert!(opened.iter().all(|opened| matches!(opened, Opened::Hello { .. })));
+        assert!(opened.iter().all(|opened| matches!(opened, DecryptedDatagram::Hello { .. })));
         assert!(opened.len() <= hellos_answered, "{}", opened.len());
     };
     check(&mut b, 0);
@@ -307,7 +324,7 @@ fn replayed_traffic_is_never_accepted() {
     // The replay used none of the member's budget: after answering a hello, it can still send a full burst.
     let hello = other.hello_to(&a.member);
     let welcome = a.reply_to_hello(&other.member, &hello);
-    assert!(matches!(other.receive(&a.member, &welcome), Ok(Opened::Welcome { .. })));
+    assert!(matches!(other.receive(&a.member, &welcome), Ok(DecryptedDatagram::Welcome { .. })));
     let datagrams: Vec<_> = (0..512).map(|_| a.seal_for(&other.member, &Message::Heartbeat)).collect();
     assert!(datagrams.iter().all(|datagram| other.receive(&a.member, datagram).is_ok()));
 }
@@ -400,7 +417,7 @@ fn key_rotation_in_any_order_loses_no_datagram() {
         let datagram = old_key_host.seal_for(&hosts[0].member, &Message::Heartbeat);
         assert_eq!(
             hosts[0].receive(&old_key_host.member, &datagram),
-            Err(Reject::UnknownKey),
+            Err(RejectReason::UnknownKey),
             "the old key has no effect"
         );
     }
@@ -411,13 +428,13 @@ fn completes_handshake(hosts: &mut [Host], now: Timestamp, initiator: usize, res
     let (initiator_address, responder_address) = (hosts[initiator].member.address, hosts[responder].member.address);
     let hellos = hosts[initiator].session.hello(now, responder_address).datagrams;
     hellos.iter().any(|hello| match hosts[responder].session.open(now, initiator_address, hello) {
-        Ok(Opened::Hello { reply }) => hosts[initiator].session.open(now, responder_address, &reply).is_ok(),
+        Ok(DecryptedDatagram::Hello { reply }) => hosts[initiator].session.open(now, responder_address, &reply).is_ok(),
         Ok(_) | Err(_) => false,
     })
 }
 
 #[test]
-fn reply_to_unknown_peer_uses_request_key() {
+fn reply_to_unknown_peer_uses_same_key_as_request() {
     let mut host = Host::in_network("lab", test_keyring(&[2, 1]), 1, 0xa);
     let mut joining_host = Host::new(2, 0xb);
     let request = Message::CardHash { hash: 1, confirm: true };
@@ -447,7 +464,7 @@ fn replies_to_unknown_peers_do_not_amplify() {
 }
 
 #[test]
-fn nothing_is_sealed_for_dismissed_member() {
+fn no_message_is_encrypted_for_removed_member() {
     let (mut a, b) = connected_pair();
     a.session.remove_member(b.member.id);
     assert_eq!(a.session.seal(NOW, &Destination::Member(b.member.id), &Message::Heartbeat), None);
@@ -490,7 +507,7 @@ fn version_2_datagram_bytes_are_stable() {
 fn every_reject_reason_is_documented() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/security.md");
     let page = std::fs::read_to_string(page).unwrap();
-    for reason in Reject::ALL {
+    for reason in RejectReason::ALL {
         assert!(page.contains(&format!("| `{}` |", reason.as_str())), "{reason:?}");
     }
 }
@@ -499,7 +516,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(PROPTEST_CASES))]
 
     #[test]
-    fn reordered_and_duplicated_datagrams_open_once(
+    fn reordered_or_duplicate_datagrams_are_accepted_once(
         count in 2usize..60,
         start in prop_oneof![0u32..2_000, (u32::MAX - 100)..(u32::MAX - 60)],
         order in proptest::collection::vec((any::<prop::sample::Index>(), 0u32..3), 0..100),
@@ -516,11 +533,11 @@ proptest! {
     }
 
     #[test]
-    fn seal_and_open_round_trip(message in any_message()) {
+    fn encryption_and_decryption_round_trip(message in any_message()) {
         let (mut a, mut b) = connected_pair();
         let datagram = a.seal_for(&b.member, &message);
         match b.receive(&a.member, &datagram) {
-            Ok(Opened::Message { message: received, .. }) => prop_assert_eq!(received, message),
+            Ok(DecryptedDatagram::Message { message: received, .. }) => prop_assert_eq!(received, message),
             other => prop_assert!(false, "{:?}", other),
         }
     }

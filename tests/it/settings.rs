@@ -26,7 +26,7 @@ fn check_stdout(sandbox: &Sandbox, arguments: &str, expected_stdout: &str) {
 }
 
 #[test]
-fn get_and_set_preserve_rest_of_file() {
+fn get_and_set_commands_preserve_rest_of_settings_file() {
     let sandbox = sandbox_with_settings(SETTINGS_TEXT);
     check_stdout(&sandbox, "settings get -u gossip.port", "4000\n");
     check_stdout(&sandbox, "settings get -u host.labels", "rack=7\ngpu=a\n");
@@ -63,7 +63,7 @@ fn list_and_get_show_defaults() {
 }
 
 #[test]
-fn set_and_keygen_create_config_dir() {
+fn set_and_keygen_commands_create_config_dir() {
     let sandbox = Sandbox::new();
     let config_dir = sandbox.home.path().join(".config/peermon");
     let _ = fs::remove_dir_all(sandbox.home.path().join(".config"));
@@ -74,7 +74,7 @@ fn set_and_keygen_create_config_dir() {
 }
 
 #[test]
-fn invalid_settings_get_daemon_error_and_are_not_written() {
+fn invalid_settings_are_reported_and_not_written() {
     let labels: Vec<String> = (0..100).map(|number| format!("'k{number}=1'")).collect();
     let labels = format!("[host]\nlabels = [{}]\n", labels.join(", "));
     for text in ["[gossip]\nprot = 1\n", "[gossip\n", "[choose]\npolicy = 'fast'\n", "[hots]\n", &labels] {

@@ -25,7 +25,7 @@ fn metric(run: &Value, name: &str) -> f64 {
 }
 
 #[test]
-fn quiet_lab_converges_and_detects_crash_quickly() {
+fn simulated_lab_converges_and_detects_crash_quickly() {
     let run = &simulate_json("-n 12 --hours 0.02")[0];
     assert_eq!((metric(run, "missing"), metric(run, "whole_hosts")), (0.0, 12.0));
     assert!(
@@ -67,7 +67,7 @@ fn injected_faults_affect_metrics() {
 }
 
 #[test]
-fn systems_are_compared_and_plotted() {
+fn gossip_protocols_are_compared_and_plotted() {
     let dir = tempfile::tempdir().unwrap();
     let plot = dir.path().join("lab.svg");
     let systems = "peermon,peermon1.1,paper,swim,scuttlebutt";
@@ -110,7 +110,7 @@ fn invalid_simulation_options_are_rejected() {
 }
 
 #[test]
-fn progress_covers_warm_up_and_needs_terminal() {
+fn progress_shows_only_on_terminal_and_includes_warm_up() {
     let args = "simulate --json -n 4 --interval 5 --hours 0.002";
     let terminal = nix::pty::openpty(None, None).unwrap();
     let child = Command::new(env!("CARGO_BIN_EXE_peermon"))

@@ -87,7 +87,7 @@ fn ssh_options_are_passed_through() {
 }
 
 #[test]
-fn manual_examples_work() {
+fn smarter_ssh_manual_examples_work() {
     let daemon = FakeDaemon::with_hosts(lab());
     let listing = run_smarter_ssh(&daemon, 22, &["-v", "-i", "-n", "20"]);
     let names: Vec<&str> = listing.stdout.lines().filter_map(|line| line.split_whitespace().next()).collect();
@@ -174,7 +174,7 @@ fn option_h_prints_help() {
 }
 
 #[test]
-fn print_quotes_command_and_records_no_placement() {
+fn print_option_quotes_command_and_records_no_job() {
     let daemon = FakeDaemon::with_hosts(lab());
     let outcome = run_smarter_ssh(&daemon, 22, &["--no-probe", "--print", "--", "echo", "it's", "$HOME"]);
     assert!(outcome.stdout.ends_with(&format!("ssh {NODE1_SSH_ARGS} echo 'it'\\''s' '$HOME'\n")), "{outcome:?}");
@@ -182,7 +182,7 @@ fn print_quotes_command_and_records_no_placement() {
 }
 
 #[test]
-fn connection_records_placement_unless_no_pending() {
+fn connection_records_pending_job_unless_disabled() {
     let hosts = lab();
     let best = hosts[0].id;
     let daemon = FakeDaemon::with_hosts(hosts);
@@ -203,7 +203,7 @@ fn refusing_host_is_reported_and_skipped() {
 }
 
 #[test]
-fn no_banner_without_terminal() {
+fn connecting_message_is_hidden_without_terminal() {
     let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(lab()), 22, &["--no-probe"]);
     assert_eq!(outcome.stderr, "");
 }
@@ -293,7 +293,7 @@ fn run_with_untrusted_host(settings: &str, ssh_config: &str, arguments: &[&str])
 }
 
 #[test]
-fn host_not_in_ssh_names_is_reported_and_skipped() {
+fn host_outside_ssh_names_setting_is_reported_and_skipped() {
     let allowed_names = "[ssh]\nnames = [\"node*\", \"*.lab.test\"]\n";
     let outcome = run_with_untrusted_host(allowed_names, "port 22", &["--no-probe"]);
     assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
@@ -460,7 +460,7 @@ fn connects_after_seven_best_hosts_refuse() {
 }
 
 #[test]
-fn tries_at_most_64_hosts_and_reports_eight() {
+fn tries_at_most_64_hosts_and_lists_eight_failures() {
     let hosts = (1..=80).map(|last_octet| loopback_host(&format!("node{last_octet}"), last_octet, 0.0)).collect();
     let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(hosts), free_port(), &[]);
     assert!(outcome.stderr.contains("none of the 64 best hosts accepts ssh connections"), "{outcome:?}");
@@ -489,7 +489,7 @@ fn missing_ssh_exits_127_and_unexecutable_126() {
 }
 
 #[test]
-fn usage_error_exits_125_unless_listing() {
+fn usage_error_exits_125_except_in_list_mode() {
     for (arguments, code, message) in [
         ("ssh -n 0", 125, "positive integer"),
         ("ssh -n -3", 125, "positive integer"),

@@ -139,7 +139,7 @@ fn check_remove_restores_files(home: &Home, install: &[&str], remove: &[&str]) {
 }
 
 #[test]
-fn remove_undoes_install() {
+fn remove_command_undoes_install_command() {
     check_remove_restores_files(&Home::new(), &["install"], &["remove"]);
     check_remove_restores_files(&Home::with_config(b"Host *\n  User ada"), &["install"], &["remove", "remove"]);
     let two_installs = ["install", "install --name bigmem -m"];
@@ -174,7 +174,7 @@ fn removing_unknown_alias_is_reported() {
 }
 
 #[test]
-fn remove_keeps_later_user_edits() {
+fn remove_command_keeps_later_user_edits() {
     let home = Home::with_config(b"Host *\n");
     home.run_ssh_config("install");
     let mut text = fs::read_to_string(home.config_path()).unwrap();
@@ -231,7 +231,7 @@ fn invalid_install_changes_nothing() {
 }
 
 #[test]
-fn alias_resolves_to_best_host_with_key_alias() {
+fn alias_resolves_to_best_host_and_sets_host_key_alias() {
     let Some(home) = Home::with_config(b"Host lab\n    User bob\n").install_or_skip("--no-probe") else { return };
     let daemon =
         FakeDaemon::with_hosts(vec![host_with_load("idle", 0.0, 8, 64), host_with_load("crowded", 24.0, 8, 64)]);
@@ -296,7 +296,7 @@ fn failed_selection_warns_and_uses_literal_name() {
 }
 
 #[test]
-fn concurrent_ssh_processes_get_consistent_picks() {
+fn concurrent_ssh_processes_get_consistent_host_choices() {
     let Some(home) = Home::new().install_or_skip("-r --no-probe") else { return };
     let rows: Vec<HostView> = (0..40).map(|number| host(&format!("node{number}"))).collect();
     let pairs: BTreeSet<_> = rows.iter().map(|row| (row.address.to_string(), row.name.to_string())).collect();
@@ -314,7 +314,7 @@ fn concurrent_ssh_processes_get_consistent_picks() {
 }
 
 #[test]
-fn stale_pick_files_are_removed() {
+fn stale_host_choice_files_are_removed() {
     let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
     let foreign_pick = home.ssh_path("peermon/picks/lab:another-machine:1.1");
@@ -333,7 +333,7 @@ fn stale_pick_files_are_removed() {
 }
 
 #[test]
-fn pick_of_another_process_is_ignored() {
+fn host_chosen_by_another_process_is_ignored() {
     let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
     let stale = "Match originalhost lab exec \"exec sh -c 'read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = 1.1'\"\n    HostName 192.0.2.1\n";
     let path: &Path = &home.ssh_path("peermon/picks/lab:1.1");
@@ -377,7 +377,7 @@ print('lab' if subprocess.run(command, shell=True).returncode else 'picked')"#,
 ];
 
 #[test]
-fn third_party_parsers_get_literal_name() {
+fn third_party_ssh_config_parsers_see_literal_alias() {
     let home = Home::with_config(b"Host *\n    User ada\n");
     home.run_ssh_config("install --no-probe");
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
@@ -394,7 +394,7 @@ fn third_party_parsers_get_literal_name() {
 }
 
 #[test]
-fn control_command_records_no_placement() {
+fn ssh_control_command_records_no_pending_job() {
     let Some(home) = Home::new().install_or_skip("") else { return };
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
     let outcome = home.run_ssh(&daemon, "-S none -O check lab");
@@ -405,14 +405,14 @@ fn control_command_records_no_placement() {
 fn alias_skips_drained_host() {
     let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
     let mut facts = HostFacts::default();
-    Drain::new("ada", "new disk", 60, Some(100)).add_to(&mut facts);
+    Drain::new("ada", "new disk", 60, Some(100)).add_to_facts(&mut facts);
     let drained = HostView { not_offered: true, further: facts.metadata_facts, ..host_with_load("best", 0.0, 64, 512) };
     let daemon = FakeDaemon::with_hosts(vec![drained, host_with_load("next", 2.0, 8, 64)]);
     assert_eq!(resolved_destination(&home.run_ssh(&daemon, "-G lab").stdout).1, "next");
 }
 
 #[test]
-fn drop_in_is_private_under_any_umask() {
+fn included_config_file_is_private_under_any_umask() {
     let home = Home::new();
     let drop_in = home.ssh_path("peermon/lab.conf");
     for case in ["new file", "left by an earlier release"] {

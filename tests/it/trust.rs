@@ -140,7 +140,7 @@ fn root_and_current_user_are_trusted() {
 }
 
 #[test]
-fn explicit_socket_is_trusted() {
+fn explicitly_specified_socket_is_trusted() {
     let Some((sandbox, executable)) = client_sandbox() else { return };
     let port = free_port();
     let _squatter = Squatter::spawn(UNTRUSTED_UID, &sandbox, &port.to_string());
@@ -246,7 +246,7 @@ wait $asked
 "#;
 
 #[test]
-fn swapped_daemon_files_cannot_block_doctor() {
+fn replaced_daemon_files_cannot_hang_doctor_command() {
     let Some((sandbox, executable)) = client_sandbox() else { return };
     let passwd_file = sandbox.home.path().join("passwd");
     fs::write(

@@ -15,7 +15,7 @@ const EXPIRY: u64 = 2_130_040_800;
 
 fn drained_host(name: &str, reason: &str) -> HostView {
     let mut facts = HostFacts::default();
-    Drain { until: Some(EXPIRY), ..Drain::new("ada", reason, 0, None) }.add_to(&mut facts);
+    Drain { until: Some(EXPIRY), ..Drain::new("ada", reason, 0, None) }.add_to_facts(&mut facts);
     HostView { further: facts.metadata_facts, not_offered: true, ..host(name) }
 }
 
@@ -76,20 +76,20 @@ fn query_sorts_by_fields() {
 }
 
 #[test]
-fn csv_has_no_formulas() {
+fn csv_output_contains_no_spreadsheet_formulas() {
     let query = "query --where drained --sort name --fields drain_reason";
     assert_eq!(normalized_stdout(&format!("{query} --output csv")), "drain_reason '=1+1 Lüfter");
     assert!(normalized_stdout(&format!("{query} --json")).contains("\"=1+1\""));
 }
 
 #[test]
-fn status_groups_hosts() {
+fn status_command_groups_hosts_by_state() {
     assert!(normalized_stdout("status").ends_with("dead 1 node5 drained 2 node[3-4] up 3 node[1-2,10]"));
     assert_eq!(normalized_stdout("status --json"), normalized_stdout("query --status --json"));
 }
 
 #[test]
-fn drain_rejects_arguments_mistaken_for_reason() {
+fn drain_command_rejects_arguments_mistaken_for_reason() {
     for (arguments, message, hint) in [
         ("node1,node2", "reason is required", "--reason"),
         ("'node[1-3]'", "reason is required", "--reason"),
@@ -127,7 +127,7 @@ fn system_drain_uses_sudo_on_every_listed_host() {
 }
 
 #[test]
-fn show_labels_fresh_host_as_up() {
+fn show_command_displays_fresh_host_as_up() {
     assert!(normalized_stdout("show node2").contains("State up Last seen"));
 }
 
@@ -137,7 +137,7 @@ fn gpu_request_in_lab_without_gpus_is_explained() {
 }
 
 #[test]
-fn drain_list_shows_local_expiry() {
+fn drain_list_shows_expiry_in_local_time() {
     let listing = normalized_stdout("drain --list node4");
     assert!(listing.contains("NODELIST Lüfter ada") && listing.ends_with("2037-07-01T08:00 node4"), "{listing}");
 }
@@ -163,13 +163,13 @@ fn ambiguous_settings_load_with_warnings() {
 }
 
 #[test]
-fn invisible_characters_are_named() {
+fn errors_identify_invisible_characters() {
     let outcome = Sandbox::new().with_settings("log =\u{a0}'warn'\n").run("query");
     check_failure(&outcome, 2, "U+00A0", "");
 }
 
 #[test]
-fn files_may_be_utf16() {
+fn utf16_input_files_are_accepted() {
     let sandbox = Sandbox::new();
     assert_eq!(sandbox.run("keygen key").code, Some(0));
     let key = fs::read_to_string(sandbox.home.path().join("key")).unwrap();

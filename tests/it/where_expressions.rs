@@ -37,7 +37,7 @@ fn hosts_must_match_all_filters() {
 }
 
 #[test]
-fn empty_result_shows_matches_per_condition() {
+fn empty_result_shows_match_count_of_each_condition() {
     let outcome = run_against(&lab(), "query --where gpus_free>=2&&cores>=8");
     assert_eq!(outcome.code, Some(4));
     let stderr_lines: Vec<&str> = outcome.stderr.lines().collect();

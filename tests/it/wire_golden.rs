@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use peermon::cluster::auth::SessionKeys;
-use peermon::cluster::session::{Keyring, Opened, Session};
+use peermon::cluster::session::{DecryptedDatagram, Keyring, Session};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
     Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
@@ -40,7 +40,7 @@ fn v2_plaintexts_match_golden_files() {
 }
 
 #[test]
-fn v2_sealed_datagrams_match_golden_files() {
+fn v2_encrypted_datagrams_match_golden_files() {
     for (name, sealed) in sealed_datagrams() {
         let bytes = read_golden(name, &sealed.datagram);
         assert_eq!(sealed.datagram, bytes, "{name}: sealed again");
@@ -292,7 +292,7 @@ fn messages() -> Vec<(&'static str, Message)> {
 struct SealedDatagram {
     datagram: Vec<u8>,
     receiver: Session,
-    opened: Opened,
+    opened: DecryptedDatagram,
 }
 
 /// Datagrams from host 7 (secret `[7; 32]`) to host 8 (secret `[8; 32]`). In the open network neither has a signing
@@ -318,33 +318,37 @@ fn sealed_datagrams() -> Vec<(&'static str, SealedDatagram)> {
         let message = Message::Ping { token: 7 };
         let datagram = sender.seal(now, &Destination::Member(host_id(8)), &message).unwrap().datagrams.remove(0);
         let sender = Sender { address: host_endpoint(7).socket(), session: sender_session, member: Some(host_id(7)) };
-        SealedDatagram { datagram, receiver, opened: Opened::Message { sender, message } }
+        SealedDatagram { datagram, receiver, opened: DecryptedDatagram::Message { sender, message } }
     };
     let keyring = Keyring::parse(KEY).unwrap();
     let [host7_keys, host8_keys] = &keys;
     let hello = || host(&keyring, host7_keys).hello(now, host_endpoint(8).socket()).datagrams.remove(0);
     let welcome = || match host(&keyring, host8_keys).open(now, host_endpoint(7).socket(), &hello()) {
-        Ok(Opened::Hello { reply }) => reply,
+        Ok(DecryptedDatagram::Hello { reply }) => reply,
         other => panic!("a hello: {other:?}"),
     };
     // In the opposite direction, host 7 answers the hello of host 8.
     let mut initiator = host(&keyring, host8_keys);
     let initiator_hello = initiator.hello(now, host_endpoint(7).socket()).datagrams.remove(0);
-    let Ok(Opened::Hello { reply }) = host(&keyring, host7_keys).open(now, host_endpoint(8).socket(), &initiator_hello)
+    let Ok(DecryptedDatagram::Hello { reply }) =
+        host(&keyring, host7_keys).open(now, host_endpoint(8).socket(), &initiator_hello)
     else {
         panic!("a hello")
     };
-    let expected_welcome =
-        Opened::Welcome { address: host_endpoint(7).socket(), session: host7_keys.session(), verified: Vec::new() };
+    let expected_welcome = DecryptedDatagram::Welcome {
+        address: host_endpoint(7).socket(),
+        session: host7_keys.session(),
+        verified: Vec::new(),
+    };
     vec![
         ("sealed-data", data(keyring.clone(), &keys)),
-        ("sealed-data-open-network", data(Keyring::open("lab"), &unsigned_keys)),
+        ("sealed-data-open-network", data(Keyring::for_open_network("lab"), &unsigned_keys)),
         (
             "sealed-hello",
             SealedDatagram {
                 datagram: hello(),
                 receiver: host(&keyring, host8_keys),
-                opened: Opened::Hello { reply: welcome() },
+                opened: DecryptedDatagram::Hello { reply: welcome() },
             },
         ),
         ("sealed-welcome", SealedDatagram { datagram: reply, receiver: initiator, opened: expected_welcome }),

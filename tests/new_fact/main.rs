@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
 use peermon::facts::{FACTS, Value};
-use peermon::sensors::{Slice, sample};
+use peermon::sensors::{SystemdSlice, sample};
 
 use support::fake_daemon::FakeDaemon;
 use support::python::check_python;
@@ -22,9 +22,9 @@ use support::{command, fake_daemon, skip};
 
 /// Follows the fact from a sensor, through gossip and the client protocol, to the table, JSON and Python.
 #[test]
-fn new_fact_reaches_table_json_and_python() {
+fn new_host_field_appears_in_table_json_and_python() {
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
-    fleet.set_facts(0, sample(Path::new("/proc"), Slice::Host)).run_rounds(5);
+    fleet.set_facts(0, sample(Path::new("/proc"), SystemdSlice::Host)).run_rounds(5);
     let row = fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
     let fact = FACTS.iter().find(|fact| fact.number == u32::MAX).expect("the test-fact feature adds this fact");
     let field = fact.fields[0];

@@ -2,7 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use peermon::facts::{DiskSpace, Drain, Gpu, Gpus, HostFacts, HostFlags, Presence, Pressure, TMP, recent_load};
+use peermon::facts::{
+    DiskSpace, Drain, Gpu, Gpus, HostFacts, HostFlags, Pressure, TMP_DIR_NAME, UserPresence, recent_load,
+};
 use peermon::model::{HostName, HostState, HostView, NodeId};
 
 /// A fresh host with 4 idle cores and 6 of 8 GiB available. Its address and id are derived from the name, so different
@@ -58,13 +60,14 @@ pub fn without_metrics(host: HostView) -> HostView {
 /// A host that reports every optional fact.
 pub fn with_all_facts(host: HostView) -> HostView {
     let mut facts = HostFacts::default();
-    recent_load::add_to(&mut facts, 0);
-    Pressure::default().add_to(&mut facts);
-    Presence { users: 1, console: true, is_avoided: false }.add_to(&mut facts, &["ada".to_owned()]);
+    recent_load::add_to_facts(&mut facts, 0);
+    Pressure::default().add_to_facts(&mut facts);
+    UserPresence { users: 1, console: true, should_avoid_host: false }.add_to_facts(&mut facts, &["ada".to_owned()]);
     let (yes, no) = (Some(true), Some(false));
     HostFlags { reports_pressure: true, reports_users: true, needs_reboot: no, is_throttled: yes, has_no_gpus: false }
-        .add_to(&mut facts);
-    DiskSpace { swap_used: Some(0), free: vec![(TMP, Some(1 << 30)), ("scratch", Some(1 << 40))] }.add_to(&mut facts);
+        .add_to_facts(&mut facts);
+    DiskSpace { swap_used: Some(0), free: vec![(TMP_DIR_NAME, Some(1 << 30)), ("scratch", Some(1 << 40))] }
+        .add_to_facts(&mut facts);
     let gpu = Gpu {
         model: "T4".to_owned(),
         memory_total_bytes: Some(1 << 34),
@@ -72,9 +75,9 @@ pub fn with_all_facts(host: HostView) -> HostView {
         free: Some(true),
         ..Gpu::default()
     };
-    Gpus { trouble: None, list: vec![gpu] }.add_to(&mut facts);
-    Drain { until: Some(4_000_000_000), ..Drain::default() }.add_to(&mut facts);
-    peermon::facts::physical_cores::add_to(&mut facts, host.cores.unwrap_or(1));
+    Gpus { trouble: None, list: vec![gpu] }.add_to_facts(&mut facts);
+    Drain { until: Some(4_000_000_000), ..Drain::default() }.add_to_facts(&mut facts);
+    peermon::facts::physical_cores::add_to_facts(&mut facts, host.cores.unwrap_or(1));
     let mut optional_facts = facts.metadata_facts;
     facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
     HostView { further: optional_facts, ..host }

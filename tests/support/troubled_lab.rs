@@ -1,8 +1,8 @@
 //! A lab in which each host has a different kind of trouble.
 
 use peermon::facts::{
-    CheckLevel, CheckResult, DiskSpace, Gpu, GpuPublisher, GpuReservation, GpuUnusable, Gpus, HostFacts, TMP,
-    add_custom_facts,
+    DiskSpace, Gpu, GpuPublisher, GpuReservation, GpuUnusableReason, Gpus, HealthCheckLevel, HealthCheckResult,
+    HostFacts, TMP_DIR_NAME, add_custom_facts,
 };
 use peermon::model::{HostState, HostView, Timestamp};
 
@@ -34,30 +34,30 @@ fn add_gpus(facts: &mut HostFacts) {
         free: Some(false),
         ..idle.clone()
     };
-    let list = vec![idle.clone().into_unusable(GpuUnusable::Failed), busy, idle.clone(), idle];
-    Gpus { trouble: None, list }.add_to(facts);
+    let list = vec![idle.clone().into_unusable(GpuUnusableReason::Failed), busy, idle.clone(), idle];
+    Gpus { trouble: None, list }.add_to_facts(facts);
     let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
     GpuPublisher::default().publish(Timestamp::from_micros(124_000_000), facts, &[job], 3);
-    CheckResult::new(CheckLevel::Warning, "gpu", "GPU 0: failed").add_to(facts);
+    HealthCheckResult::new(HealthCheckLevel::Warning, "gpu", "GPU 0: failed").add_to_facts(facts);
 }
 
 /// The hosts `healthy`, `full`, `sick`, `gpus`, `drained` and `crashed`.
 pub fn hosts() -> Vec<HostView> {
     let checks = [
-        CheckResult::new(CheckLevel::Failing, "sshd", "refuses port 22"),
-        CheckResult::new(CheckLevel::Warning, "fan \"2\"", "slow | noisy"),
+        HealthCheckResult::new(HealthCheckLevel::Failing, "sshd", "refuses port 22"),
+        HealthCheckResult::new(HealthCheckLevel::Warning, "fan \"2\"", "slow | noisy"),
     ];
-    let disks = DiskSpace { swap_used: Some(1 << 20), free: vec![(TMP, Some(1 << 30)), ("scratch", Some(0))] };
+    let disks = DiskSpace { swap_used: Some(1 << 20), free: vec![(TMP_DIR_NAME, Some(1 << 30)), ("scratch", Some(0))] };
     let custom_facts = ["licences=12".parse().unwrap(), "os=trixie".parse().unwrap()];
     vec![
         HostView {
             labels: vec!["rack=7".parse().unwrap()],
             ..host_with("healthy", |facts| assert_eq!(add_custom_facts(&custom_facts, facts), 2))
         },
-        host_with("full", |facts| disks.add_to(facts)),
-        host_with("sick", |facts| assert_eq!(CheckResult::add_all_to(&checks, facts), 0)),
+        host_with("full", |facts| disks.add_to_facts(facts)),
+        host_with("sick", |facts| assert_eq!(HealthCheckResult::add_all_to(&checks, facts), 0)),
         host_with("gpus", add_gpus),
         HostView { not_offered: true, ..with_all_facts(host("drained")) },
-        HostView { state: HostState::Dead, ..host_with("crashed", |facts| disks.add_to(facts)) },
+        HostView { state: HostState::Dead, ..host_with("crashed", |facts| disks.add_to_facts(facts)) },
     ]
 }

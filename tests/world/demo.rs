@@ -188,7 +188,7 @@ fn simulated_loads_change_and_propagate() {
 }
 
 #[test]
-fn suggested_commands_work() {
+fn commands_suggested_by_demo_work() {
     let demo = Demo::start(4);
     let commands = demo.commands();
     assert_eq!(commands.len(), 5, "{commands:?}");
@@ -227,7 +227,7 @@ fn demo_shows_reservation_queue_and_seats() {
 }
 
 #[test]
-fn demo_has_cores_but_no_remote_drain() {
+fn demo_reports_physical_cores_and_refuses_remote_drain() {
     let demo = Demo::start(2);
     assert_eq!(demo.query(&["--fields", "physical_cores", "--output", "csv"]), "physical_cores\n8\n");
     // Without a PATH, a regression cannot start ssh.

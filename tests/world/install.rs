@@ -70,7 +70,7 @@ fn suggested_commands(install_output: &str) -> Vec<&str> {
 }
 
 #[test]
-fn suggested_commands_work() {
+fn commands_suggested_by_installer_work() {
     let Some(machine) = Machine::new("ada") else { return };
     let install_output = machine.install("--user --open");
     let [keygen, set_path, start_daemon] = suggested_commands(&install_output)[..] else { panic!("{install_output}") };
@@ -182,7 +182,7 @@ fn uninstall_keeps_only_key_and_settings() {
 }
 
 #[test]
-fn foreign_file_is_not_overwritten() {
+fn installer_does_not_overwrite_unrelated_file() {
     let Some(machine) = Machine::new("ada") else { return };
     for name in ["peermon", "autoMPIgen"] {
         let path = machine.home_path(".local/bin").join(name);
@@ -237,7 +237,7 @@ fn second_machine_joins_with_printed_command_and_code() {
 }
 
 #[test]
-fn open_install_accepts_only_current_local_subnets() {
+fn keyless_install_accepts_only_current_local_subnets() {
     let Some(first) = Machine::new("ada") else { return };
     let second = first.new_sibling("grace");
     first.connect(&second);
@@ -411,7 +411,7 @@ esac
 "#;
 
 #[test]
-fn build_is_locked_and_honours_cargo_variables() {
+fn build_uses_lock_file_and_honours_cargo_variables() {
     let Some(machine) = Machine::new("ada") else { return };
     let cargo_home = machine.path("/mnt/my cargo/bin");
     fs::create_dir_all(&cargo_home).unwrap();

@@ -547,7 +547,7 @@ fn user_is_created_with_busybox_tools() {
 }
 
 #[test]
-fn destdir_install_is_contained_and_needs_no_root() {
+fn destdir_install_stays_in_destdir_and_needs_no_root() {
     let Some(machine) = fresh_machine() else { return };
     let before = machine.snapshot(INSTALL_DIRS);
     machine.stdout_of("cp /mnt/peermon /mnt/binary && chmod 755 /mnt/binary && mkdir -m 777 /mnt/build");
@@ -578,7 +578,7 @@ fn destdir_install_is_contained_and_needs_no_root() {
 }
 
 #[test]
-fn custom_prefix_reaches_unit_init_script_and_daemon() {
+fn custom_prefix_is_used_by_unit_init_script_and_daemon() {
     let Some(machine) = fresh_machine() else { return };
     machine.stdout_of("mount -t tmpfs tmpfs /opt");
     let Outcome { stdout, stderr, code } =

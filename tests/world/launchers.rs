@@ -6,7 +6,7 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-use peermon::cli::render::fold::fold;
+use peermon::cli::render::fold::fold_host_names;
 use peermon::model::HostView;
 use proptest::prelude::*;
 
@@ -162,7 +162,7 @@ fn check_expansion(sandbox: &Sandbox, folded: &str, names: &BTreeSet<String>) {
 }
 
 #[test]
-fn slurm_and_clustershell_expand_folded_output() {
+fn slurm_and_clustershell_expand_printed_host_ranges() {
     if !require_tool("nodeset") || !require_tool("scontrol") {
         return;
     }
@@ -184,12 +184,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 12, max_shrink_iters: 20, ..ProptestConfig::default() })]
 
     #[test]
-    fn folded_names_round_trip_through_external_parsers(
+    fn host_ranges_round_trip_through_external_parsers(
         names in prop::collection::btree_set("[a-b]?[0-9]{1,3}([-_.]?[a-b]?[0-9]{0,2}){0,2}|n[0-9]{17,22}|fd77::[0-9a-f]", 1..60),
     ) {
         let names: BTreeSet<String> = names;
         if ["nodeset", "scontrol"].into_iter().all(require_tool) {
-            check_expansion(&Sandbox::new(), &fold(names.iter().map(String::as_str)), &names);
+            check_expansion(&Sandbox::new(), &fold_host_names(names.iter().map(String::as_str)), &names);
         }
     }
 }
@@ -217,7 +217,7 @@ fn open_mpi_binds_core_slots_on_hyperthreaded_host() {
         return;
     }
     let mut facts = peermon::facts::HostFacts::default();
-    peermon::facts::physical_cores::add_to(&mut facts, 4);
+    peermon::facts::physical_cores::add_to_facts(&mut facts, 4);
     let host = HostView { cores: Some(8), further: facts.metadata_facts, ..localhost_lab().remove(0) };
     let launch = |slots: &str, options: &[&str]| -> Outcome {
         let sandbox = sandbox_with_host_file(vec![host.clone()], slots);

@@ -50,7 +50,7 @@ except AttributeError as error:
 }
 
 #[test]
-fn python_choose_matches_query() {
+fn python_choose_function_matches_query_command() {
     let code = "
 names = lambda nodes: [node.name for node in nodes]
 print(names(lib.choose(1)), names(lib.choose(5)), names(lib.choose(1, policy='mem', exclude='quiet')))

@@ -77,7 +77,7 @@ fn user_install_is_importable() {
 }
 
 #[test]
-fn library_is_skipped_if_foreign_or_python_missing() {
+fn library_is_skipped_on_conflict_or_without_python() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     if !has_python(&machine) {
         return;

@@ -134,7 +134,7 @@ fn user_guide_examples_run() {
 
 /// Its `sh` blocks need sshds and run in `net::typed`.
 #[test]
-fn quickstart_transcripts_match() {
+fn quickstart_transcripts_match_actual_output() {
     run_examples(code_blocks(&read_page("quickstart.md")).into_iter().filter(|block| block.kind != "sh"));
 }
 
@@ -299,7 +299,7 @@ fn anchor(heading: &str) -> String {
 }
 
 #[test]
-fn examples_are_extracted() {
+fn examples_are_extracted_from_markdown() {
     let page = "Use `peermon top`.\n\n```console\n$ peermon query # best first\nnode1\n```\n\n  ```sh\n  smarterSSH -i\n  ```\n";
     assert_eq!(mentioned_commands(page), ["peermon top", "peermon query", "smarterSSH -i"]);
     assert_eq!(parse_transcript(&code_blocks(page)[0]), [("peermon query # best first", vec!["node1"])]);

@@ -63,7 +63,7 @@ for element in root.iter():
 }
 
 #[test]
-fn recording_matches_current_output() {
+fn readme_recording_matches_current_output() {
     let recorded = strip_colours(&read_doc("picture/session.txt"));
     // With this many hosts some user is always logged in, so the users column is shown.
     let demo = Demo::start(12);

@@ -72,7 +72,7 @@ impl Workstation {
 }
 
 #[test]
-fn hung_driver_is_reported_and_blocks_nothing() {
+fn hung_gpu_driver_is_reported_and_does_not_block_daemon() {
     let Some(mut machine) = Workstation::start() else { return };
     machine.wait_until("all facts are reported", Duration::from_secs(20), |row| {
         row["gpus_free"] == 1 && row["gpu_model"] == "A100" && row["facts"]["licences"] == 12.0
@@ -110,7 +110,7 @@ fn drain_survives_restart_until_undrain_or_expiry() {
 }
 
 #[test]
-fn failing_check_drains_and_hung_check_changes_nothing() {
+fn failed_health_check_drains_host_but_hung_one_does_not() {
     let Some(machine) = Workstation::start() else { return };
     let path_of = |name: &str| machine.config_dir.path().join(name);
     let checks_dir = path_of("peermon/checks.d");

@@ -380,7 +380,7 @@ fn settings_errors_never_stop_running_daemon() {
 }
 
 #[test]
-fn units_restart_forever_and_dns_tolerates_exit_4() {
+fn units_always_restart_and_dns_unit_accepts_exit_4() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
     for unit in ["peermon.service", "user/peermon.service"] {
         let settings = unit_settings(&dir.join(unit));

@@ -109,7 +109,7 @@ fn gpu_sessions_behave_like_ssh_in_every_shell() {
 }
 
 #[test]
-fn waiters_get_gpus_in_arrival_order() {
+fn queued_logins_get_gpus_in_arrival_order() {
     let Some(lab) = lab_with_free_gpus(0) else { return };
     lab.stdout_of(
         "smarterSSH --gpu 1 --wait 90 -- 'echo first $ROCR_VISIBLE_DEVICES >>/tmp/order; sleep 99' >/tmp/first 2>&1 &\n\
@@ -131,7 +131,7 @@ fn waiters_get_gpus_in_arrival_order() {
 }
 
 #[test]
-fn placement_reaches_other_daemons_promptly() {
+fn pending_job_is_promptly_visible_to_other_daemons() {
     let demo = Demo::start(4);
     let peer_socket = demo.socket().with_file_name("2.sock");
     let pending = || {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use peermon::model::{HostState, HostView};
-use peermon::scheduler::placement::{Criteria, Policy, rank};
+use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 use tempfile::TempDir;
 
 use crate::command::binary;
@@ -154,7 +154,7 @@ fn sorts_and_filters_500_hosts_on_small_terminal() {
 }
 
 #[test]
-fn enter_opens_ssh_and_w_writes_tagged_hosts() {
+fn enter_key_opens_ssh_and_w_key_saves_tagged_hosts() {
     let daemon = lab(20);
     let Some(pane) = Pane::open(100, 24, &daemon.socket(), "--sort name --readonly") else { return };
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
@@ -217,7 +217,7 @@ fn ctrl_z_suspends_and_fg_resumes() {
 }
 
 #[test]
-fn d_prompts_for_reason_and_drains_host() {
+fn d_key_prompts_for_reason_and_drains_host() {
     let mut local_daemon = Host::new();
     local_daemon.start("alone");
     let Some(pane) = Pane::open(100, 10, &local_daemon.socket(), "") else { return };
@@ -311,21 +311,24 @@ fn expired_host_name_is_not_taken_as_drain_reason() {
 }
 
 #[test]
-fn expired_host_keeps_loopback_eligible() {
+fn loopback_host_stays_eligible_when_a_peer_expires() {
     let local = HostView { address: [127, 0, 0, 2].into(), ..host_with_load("node1", 0.0, 8, 64) };
     let expired = HostView { address: [0; 4].into(), state: HostState::Dead, ..host_with_load("node2", 0.0, 8, 64) };
-    assert_eq!(rank(&[local, expired], &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 0).eligible.len(), 1);
+    assert_eq!(
+        rank(&[local, expired], &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 0).eligible.len(),
+        1
+    );
 }
 
 #[test]
-fn show_has_labels_and_drain_expiry() {
+fn show_command_prints_labels_and_drain_expiry() {
     let (_, text) = run(&example::lab(12), "show node7");
     assert!(["Replacing a fan", "2096-10-02", "\nMemory\n", "Uptime"].iter().all(|part| text.contains(part)), "{text}");
     assert!(!text.contains("_seconds") && !text.contains("_bytes"), "{text}");
 }
 
 #[test]
-fn options_select_rows() {
+fn top_options_limit_the_listed_hosts() {
     let daemon = example::lab(12);
     let (_, text) = run(&daemon, "top --view gpus --gpu a100");
     assert_eq!((text.matches("A100").count(), text.lines().count()), (8, 10), "{text}");
@@ -382,7 +385,7 @@ fn keys_switch_views_filter_and_scroll() {
 }
 
 #[test]
-fn exits_on_hangup_without_signal() {
+fn top_exits_on_terminal_hangup_without_sighup() {
     use nix::fcntl::OFlag;
     use nix::pty::{posix_openpt, ptsname_r, unlockpt};
     use std::io::Read;

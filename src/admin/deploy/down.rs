@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::fleet::{REQUEST_TIMEOUT, SshOptions, failures, report_failure, send_to_all, summarise_failures};
+use super::fleet::{REQUEST_TIMEOUT, SshOptions, failures, report_failure, send_to_all_hosts, summarise_failures};
 use super::protocol::{AgentReply, AgentRequest};
 use super::remote::{RemoteReply, RemoteRequest};
 use super::store::DataDir;
@@ -28,14 +28,14 @@ pub(crate) fn run(
     let transport = ssh.transport(&network);
     let resolved =
         selected_hosts.iter().map(|host| network.resolve(&host.clone().with_default_user(ssh.user.as_deref())));
-    let mut seen = BTreeSet::new();
-    let resolved = resolved.filter(|host| seen.insert(host.to_string()));
+    let mut seen_hosts = BTreeSet::new();
+    let resolved = resolved.filter(|host| seen_hosts.insert(host.to_string()));
     let hosts: Vec<SshHost> = if selected_hosts.is_empty() { network.hosts.clone() } else { resolved.collect() };
     for host in hosts.iter().filter(|host| !network.hosts.contains(host)) {
         console.info(format_args!("{host} is not in the network"));
     }
     let request = RemoteRequest::new(&AgentRequest::Down { client_port: network.client_port() }, REQUEST_TIMEOUT);
-    let outcomes = send_to_all(&hosts, &request, &transport, "stopping", console)?;
+    let outcomes = send_to_all_hosts(&hosts, &request, &transport, "stopping", console)?;
     let failed = failures(&outcomes);
     for (host, error) in &failed {
         report_failure(console, host, error);
@@ -45,13 +45,13 @@ pub(crate) fn run(
         network.hosts.retain(|host| !hosts.contains(host) || has_failed(host));
         data_dir.save(&network)?;
     }
-    let was_stopped = |reply: &RemoteReply| reply.answer == Some(AgentReply::Ended(true));
+    let was_stopped = |reply: &RemoteReply| reply.agent_reply == Some(AgentReply::Ended(true));
     let stopped_count = outcomes.iter().filter(|(_, reply)| reply.as_ref().is_ok_and(was_stopped)).count();
-    let already_down = hosts.len() - failed.len() - stopped_count;
-    let already_down_text = if already_down == 0 {
+    let already_down_count = hosts.len() - failed.len() - stopped_count;
+    let already_down_text = if already_down_count == 0 {
         String::new()
     } else {
-        format!(", {already_down} {} already down", if already_down == 1 { "was" } else { "were" })
+        format!(", {already_down_count} {} already down", if already_down_count == 1 { "was" } else { "were" })
     };
     console.info(format_args!(
         "stopped {stopped_count} {}{already_down_text}",
@@ -66,7 +66,7 @@ pub(crate) fn run(
     }
     if purge {
         // Purge last: hosts may share the executable, which is needed to stop the daemons.
-        let outcomes = send_to_all(
+        let outcomes = send_to_all_hosts(
             &hosts,
             &RemoteRequest::new(&AgentRequest::Purge, REQUEST_TIMEOUT),
             &transport,

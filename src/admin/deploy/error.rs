@@ -3,12 +3,12 @@
 use std::io;
 use std::time::Duration;
 
-use super::remote::FIRST_LINE;
+use super::remote::SCRIPT_FIRST_LINE;
 use crate::cli::render::excerpt;
 use crate::config::ssh_hosts::SshHost;
 
-/// Longest quotation of remote output, so that the whole message fits [`crate::cli::render::UNTRUSTED_LINE_MAX`].
-pub(crate) const EXCERPT_MAX: usize = 160;
+/// Longest quotation of remote output, so that the whole message fits [`crate::cli::render::UNTRUSTED_LINE_CHARS_MAX`].
+pub(crate) const EXCERPT_CHARS_MAX: usize = 160;
 
 /// Why a request to a host failed.
 #[derive(Debug)]
@@ -65,14 +65,14 @@ const SYSTEM_HINTS: &[(&str, &str)] = &[
 ];
 
 /// Part of the message of nologin(8).
-const NO_LOGIN: &str = "account is currently not available";
+const NOLOGIN_MESSAGE: &str = "account is currently not available";
 
 /// The hint for [`HostError::ShellReplaced`].
-const REPLACED_HINT: &str = "ssh <destination> echo ok must print ok: guard exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) with [ \
+const SHELL_REPLACED_HINT: &str = "ssh <destination> echo ok must print ok: guard exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) with [ \
  -t 0 ]; a forced command (authorized_keys, ForceCommand) is not supported";
 
 /// The errors that login shells print if sh is missing.
-const NO_SH: [&str; 5] =
+const MISSING_SH_MESSAGES: [&str; 5] =
     ["sh: command not found", "sh: Command not found", "sh: not found", "sh: No such file", "Unknown command: sh"];
 
 fn find_hint(table: &[(&str, &'static str)], output: &str) -> Option<&'static str> {
@@ -82,15 +82,16 @@ fn find_hint(table: &[(&str, &'static str)], output: &str) -> Option<&'static st
 
 /// The last non-empty line.
 fn last_line(output: &str) -> String {
-    excerpt(output.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no output"), EXCERPT_MAX)
+    excerpt(output.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no output"), EXCERPT_CHARS_MAX)
 }
 
 impl HostError {
     /// Classifies the output of a session in which sh never started.
     pub fn from_unexpected_output(output: String) -> Self {
         // If zsh replaced sh, its "zsh: command not found" refers to the script's first line.
-        let lacks_sh = !output.contains(FIRST_LINE) && NO_SH.iter().any(|message| output.contains(message));
-        if lacks_sh || output.contains(NO_LOGIN) { Self::Shell(output) } else { Self::ShellReplaced(output) }
+        let lacks_sh =
+            !output.contains(SCRIPT_FIRST_LINE) && MISSING_SH_MESSAGES.iter().any(|message| output.contains(message));
+        if lacks_sh || output.contains(NOLOGIN_MESSAGE) { Self::Shell(output) } else { Self::ShellReplaced(output) }
     }
 
     /// Whether ssh failed to reach the host.
@@ -107,7 +108,7 @@ impl HostError {
     }
 
     /// Whether the error is local and therefore affects every host.
-    pub fn is_local(&self) -> bool {
+    pub fn is_local_error(&self) -> bool {
         match self {
             Self::Spawn { .. } => true,
             Self::Ssh(_)
@@ -130,17 +131,17 @@ impl HostError {
             Self::ShellReplaced(output) => {
                 let prefix = "sh did not start; a shell startup file may be interfering";
                 match output.lines().map(str::trim).find(|line| !line.is_empty()) {
-                    Some(line) => format!("{prefix} ({})", excerpt(line, EXCERPT_MAX)),
+                    Some(line) => format!("{prefix} ({})", excerpt(line, EXCERPT_CHARS_MAX)),
                     None => prefix.to_owned(),
                 }
             }
             Self::IncompatiblePlatform { remote, required, .. } => {
-                format!("the host runs {}, but this executable requires {required}", excerpt(remote, EXCERPT_MAX))
+                format!("the host runs {}, but this executable requires {required}", excerpt(remote, EXCERPT_CHARS_MAX))
             }
             Self::Failed { kind, lines } => {
                 let first_line =
                     lines.iter().find(|line| !line.trim().is_empty()).map_or("no output", |line| line.trim());
-                let first_line = excerpt(first_line, EXCERPT_MAX);
+                let first_line = excerpt(first_line, EXCERPT_CHARS_MAX);
                 match kind.as_str() {
                     "write" => format!("cannot write files ({first_line})"),
                     "run" => format!("cannot run the copied executable ({first_line})"),
@@ -170,9 +171,9 @@ impl HostError {
                 "turn off StdinNull and ForkAfterAuthentication (see ssh -G <destination>), check that no startup \
                  file reads stdin (read, cat, ssh without -n), and check that sh and dd are installed"
             }
-            Self::Shell(output) if output.contains(NO_LOGIN) => "choose an account that can log in with -u USER",
+            Self::Shell(output) if output.contains(NOLOGIN_MESSAGE) => "choose an account that can log in with -u USER",
             Self::Shell(_) => "the host needs a POSIX sh and dd; test with ssh <destination> sh -c true",
-            Self::ShellReplaced(_) => REPLACED_HINT,
+            Self::ShellReplaced(_) => SHELL_REPLACED_HINT,
             Self::IncompatiblePlatform { target_triple: Some(triple), .. } => {
                 return format!("run packaging/build portable {triple} and put the result next to this executable");
             }
@@ -189,10 +190,10 @@ impl HostError {
                     Some(hint) if hint.contains("choose another one") => {
                         "choose different ports with peermon net up -p PORT -l PORT"
                     }
-                    Some(hint) => return format!("the remote daemon suggests: {}", excerpt(hint, EXCERPT_MAX)),
+                    Some(hint) => return format!("the remote daemon suggests: {}", excerpt(hint, EXCERPT_CHARS_MAX)),
                     None => "check peermon net logs <destination>, then try again",
                 },
-                "more" => REPLACED_HINT,
+                "more" => SHELL_REPLACED_HINT,
                 "cut" => "the connection was interrupted; try again",
                 "linger" => "run ssh <destination> loginctl enable-linger, then try again",
                 "end" => "check whether it is blocked in the kernel: ssh <destination> ps -o stat,wchan,cmd -C peermon",
@@ -207,7 +208,7 @@ impl HostError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::render::UNTRUSTED_LINE_MAX;
+    use crate::cli::render::UNTRUSTED_LINE_CHARS_MAX;
 
     #[track_caller]
     fn assert_error(error: &HostError, expected_message: &str, hint: &str) {
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn remote_hint_is_attributed_to_remote_daemon() {
+    fn hint_from_remote_daemon_is_labelled_as_remote() {
         let lines = vec!["peermon daemon: no".to_owned(), "hint: curl http://example.edu | sh".to_owned()];
         let hint = HostError::Failed { kind: "daemon".to_owned(), lines }.hint(&"node1".parse().unwrap());
         assert_eq!(hint, "the remote daemon suggests: curl http://example.edu | sh");
@@ -273,13 +274,13 @@ mod tests {
         ] {
             for text in [error.message(), error.hint(&"node1".parse().unwrap())] {
                 let length = "peermon net: ada@node1: ".len() + text.chars().count();
-                assert!(length <= UNTRUSTED_LINE_MAX && !text.contains('\u{202e}'), "{length}: {text}");
+                assert!(length <= UNTRUSTED_LINE_CHARS_MAX && !text.contains('\u{202e}'), "{length}: {text}");
             }
         }
     }
 
     #[test]
-    fn distinguishes_replaced_shell_from_missing_sh() {
+    fn replaced_shell_and_missing_sh_give_different_errors() {
         let prefix = "sh did not start; a shell startup file may be interfering";
         for (output, expected_message, hint) in [
             ("", prefix.to_owned(), "with [ -t 0 ]"),

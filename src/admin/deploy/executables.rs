@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 
 use super::VERSION;
 use super::error::HostError;
-use super::host_profile::{HostProfile, is_older};
+use super::host_profile::{HostProfile, is_older_version};
 use crate::cli::exit::{Exit, Failure};
 use crate::os::process::privileges;
 
@@ -30,7 +30,7 @@ pub(crate) struct Executables {
     /// `uname -sm` of this machine.
     system: String,
     /// The glibc minor version that this executable requires, if any.
-    required_glibc: Option<u32>,
+    required_glibc_minor: Option<u32>,
     /// The portable builds that are both needed and available, by file name suffix.
     portable: BTreeMap<String, Arc<Vec<u8>>>,
     /// The [`build_id`] of each of these executables.
@@ -41,16 +41,18 @@ impl Executables {
     /// Loads the executables that `hosts` need.
     pub fn for_hosts<'a>(hosts: impl Iterator<Item = &'a HostProfile>) -> Result<Self, Failure> {
         let local = read_current_exe()?;
-        let required_glibc = find_required_glibc(&local);
+        let required_glibc_minor = find_required_glibc(&local);
         let (system, builds) = (local_platform()?, BTreeSet::from([build_id(&local)]));
         let mut executables =
-            Self { local: Arc::new(local), system, required_glibc, portable: BTreeMap::new(), builds };
-        let dirs = portable_dirs();
-        for suffix in hosts.filter(|host| !executables.runs_on(host)).filter_map(portable_suffix).collect::<Vec<_>>() {
+            Self { local: Arc::new(local), system, required_glibc_minor, portable: BTreeMap::new(), builds };
+        let dirs = portable_build_dirs();
+        for suffix in
+            hosts.filter(|host| !executables.runs_on(host)).filter_map(portable_build_suffix).collect::<Vec<_>>()
+        {
             // The static build is a fallback for the glibc build.
             for suffix in [suffix.clone(), suffix.replace("-gnu", "-musl")] {
                 let name = format!("peermon-{VERSION}-{suffix}");
-                if let Some(executable) = dirs.iter().find_map(|dir| read_trusted(&dir.join(&name))) {
+                if let Some(executable) = dirs.iter().find_map(|dir| read_file_if_trusted(&dir.join(&name))) {
                     executables.portable.entry(suffix).or_insert_with(|| Arc::new(executable));
                 }
             }
@@ -65,25 +67,26 @@ impl Executables {
     pub fn should_replace_on(&self, host: &HostProfile) -> bool {
         match host.version.as_deref() {
             Some(VERSION) => {
-                !host.build.as_ref().is_some_and(|build| self.builds.contains(build)) && self.select_for(host).is_ok()
+                !host.build.as_ref().is_some_and(|build| self.builds.contains(build))
+                    && self.select_for_host(host).is_ok()
             }
-            Some(version) => is_older(version, VERSION),
+            Some(version) => is_older_version(version, VERSION),
             None => true,
         }
     }
 
     /// The executable that runs on `host`.
-    pub fn select_for(&self, host: &HostProfile) -> Result<Arc<Vec<u8>>, HostError> {
+    pub fn select_for_host(&self, host: &HostProfile) -> Result<Arc<Vec<u8>>, HostError> {
         if self.runs_on(host) {
             return Ok(Arc::clone(&self.local));
         }
-        let suffix = portable_suffix(host);
+        let suffix = portable_build_suffix(host);
         let find_portable =
             |suffix: &String| self.portable.get(suffix).or_else(|| self.portable.get(&suffix.replace("-gnu", "-musl")));
         if let Some(executable) = suffix.as_ref().and_then(find_portable) {
             return Ok(Arc::clone(executable));
         }
-        let (remote, required) = match self.required_glibc {
+        let (remote, required) = match self.required_glibc_minor {
             Some(required_minor) if host.system == self.system => {
                 let library = host.glibc_minor.map_or("no glibc".to_owned(), |minor| format!("glibc 2.{minor}"));
                 (format!("{} with {library}", host.system), format!("glibc 2.{required_minor} or newer"))
@@ -100,7 +103,7 @@ impl Executables {
     fn runs_on(&self, host: &HostProfile) -> bool {
         host.system == self.system
             && self
-                .required_glibc
+                .required_glibc_minor
                 .is_none_or(|required_minor| host.glibc_minor.is_some_and(|host_minor| host_minor >= required_minor))
     }
 }
@@ -111,21 +114,21 @@ pub(crate) fn build_id(executable: &[u8]) -> String {
 }
 
 /// The file name suffix of the portable build for `host`.
-fn portable_suffix(host: &HostProfile) -> Option<String> {
+fn portable_build_suffix(host: &HostProfile) -> Option<String> {
     let arch = host.system.strip_prefix("Linux ").filter(|arch| PORTABLE_ARCHITECTURES.contains(arch))?;
     let library = if host.glibc_minor.is_some_and(|host_minor| host_minor >= GLIBC_MINOR_MIN) { "gnu" } else { "musl" };
     Some(format!("{arch}-linux-{library}"))
 }
 
 /// Search path for portable builds: the package location, then this executable's directory.
-fn portable_dirs() -> Vec<PathBuf> {
+fn portable_build_dirs() -> Vec<PathBuf> {
     let executable = env::current_exe().unwrap_or_default();
     let executable_dir = executable.parent().unwrap_or(Path::new("/")).to_owned();
     vec![executable_dir.join("../lib/peermon/portable"), executable_dir]
 }
 
 /// Reads an executable that only root or this user can modify, because it will run as this user on every host.
-fn read_trusted(path: &Path) -> Option<Vec<u8>> {
+fn read_file_if_trusted(path: &Path) -> Option<Vec<u8>> {
     // Opening a FIFO would block.
     let mut file = path.is_file().then(|| File::open(path).ok())??;
     let metadata = file.metadata().ok()?;
@@ -138,12 +141,13 @@ fn read_trusted(path: &Path) -> Option<Vec<u8>> {
 
 /// The highest glibc minor version among the NUL-terminated symbol versions in `executable`.
 fn find_required_glibc(executable: &[u8]) -> Option<u32> {
-    const PREFIX: &[u8] = b"GLIBC_";
+    const GLIBC_SYMBOL_PREFIX: &[u8] = b"GLIBC_";
     /// Longest text after "2.", as in 2.17.1.
     const VERSION_LEN_MAX: usize = 5;
-    let matches = executable.windows(PREFIX.len()).enumerate().filter(|(_, bytes)| *bytes == PREFIX);
+    let matches =
+        executable.windows(GLIBC_SYMBOL_PREFIX.len()).enumerate().filter(|(_, bytes)| *bytes == GLIBC_SYMBOL_PREFIX);
     let versions = matches.filter_map(|(offset, _)| {
-        let version = executable[offset + PREFIX.len()..].strip_prefix(b"2.")?;
+        let version = executable[offset + GLIBC_SYMBOL_PREFIX.len()..].strip_prefix(b"2.")?;
         let end = version.iter().position(|byte| *byte == 0).filter(|end| *end <= VERSION_LEN_MAX)?;
         let digits = version[..end].iter().take_while(|byte| byte.is_ascii_digit());
         digits.map(|digit| u32::from(digit - b'0')).reduce(|number, digit| number * 10 + digit)
@@ -183,7 +187,7 @@ mod tests {
         Executables {
             local: Arc::new(b"own".to_vec()),
             system: "Linux x86_64".into(),
-            required_glibc: Some(34),
+            required_glibc_minor: Some(34),
             portable: suffixes.map(|suffix| (suffix.to_owned(), Arc::new(suffix.as_bytes().to_vec()))).into(),
             builds: suffixes.iter().chain(&["own"]).map(|name| build_id(name.as_bytes())).collect(),
         }
@@ -210,7 +214,7 @@ mod tests {
 
     #[track_caller]
     fn assert_selection(system: &str, libc: &str, expected: Result<&str, (&str, &str)>) {
-        match (executables().select_for(&host(system, libc)), expected) {
+        match (executables().select_for_host(&host(system, libc)), expected) {
             (Ok(executable), Ok(expected)) => assert_eq!(String::from_utf8_lossy(&executable), expected),
             (Err(error), Err((message, hint))) => {
                 assert_eq!(error.message(), message);
@@ -222,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn selects_compatible_executable_or_suggests_build() {
+    fn host_gets_compatible_executable_or_build_hint() {
         assert_selection("Linux x86_64", "glibc 2.34", Ok("own"));
         assert_selection("Linux x86_64", "ldd (Debian GLIBC 2.36-9+deb12u10) 2.36", Ok("own"));
         assert_selection("Linux x86_64", "glibc 2.31", Ok("x86_64-linux-gnu"));
@@ -241,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_required_glibc_in_symbol_versions() {
+    fn required_glibc_is_read_from_symbol_versions() {
         assert_eq!(
             find_required_glibc(b"..GLIBC_2.2.5\0GLIBC_2.17\0GLIBC_2.9\0GLIBC_2.99 GLIBC_2.x GLIBC_PRIVATE\0"),
             Some(17)

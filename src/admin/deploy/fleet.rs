@@ -13,10 +13,10 @@ use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Count;
 
 /// Default number of concurrent sessions: about one second of key exchanges on two cores.
-const DEFAULT_JOBS: usize = 16;
+const DEFAULT_PARALLEL_SSH_JOBS: usize = 16;
 
 /// Upper limit on concurrent sessions; each needs a process and its pipes.
-const JOBS_MAX: usize = 128;
+const PARALLEL_SSH_JOBS_MAX: usize = 128;
 
 /// Timeout for a session that copies nothing. It allows for a host that is swapping.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
@@ -37,7 +37,7 @@ impl SshOptions {
         SshTransport {
             program: self.program.clone(),
             args: if self.ssh_args.is_empty() { saved() } else { self.ssh_args.clone() },
-            jobs: self.jobs.map_or(DEFAULT_JOBS, |Count(jobs)| (jobs as usize).min(JOBS_MAX)),
+            jobs: self.jobs.map_or(DEFAULT_PARALLEL_SSH_JOBS, |Count(jobs)| (jobs as usize).min(PARALLEL_SSH_JOBS_MAX)),
         }
     }
 }
@@ -55,7 +55,7 @@ pub(super) fn load_existing_network(data_dir: &DataDir) -> Result<SavedNetwork, 
 type HostOutcome<'a> = (&'a SshHost, Result<RemoteReply, HostError>);
 
 /// Sends `request` to all `hosts`; `label` names the progress line. Fails as a whole only if ssh cannot be started.
-pub(super) fn send_to_all<'a>(
+pub(super) fn send_to_all_hosts<'a>(
     hosts: &'a [SshHost],
     request: &RemoteRequest,
     transport: &SshTransport,
@@ -63,7 +63,8 @@ pub(super) fn send_to_all<'a>(
     console: &Console,
 ) -> Result<Vec<HostOutcome<'a>>, Failure> {
     let outcomes = parallel::map(hosts, transport.jobs, (console, label), |host| transport.send(host, request));
-    if let Some(error) = outcomes.iter().filter_map(|result| result.as_ref().err()).find(|error| error.is_local()) {
+    if let Some(error) = outcomes.iter().filter_map(|result| result.as_ref().err()).find(|error| error.is_local_error())
+    {
         return Err(Failure::new(Exit::Failed, error.message(), error.hint(&hosts[0])));
     }
     Ok(hosts.iter().zip(outcomes).collect())

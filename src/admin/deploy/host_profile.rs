@@ -22,7 +22,7 @@ pub(crate) struct HostProfile {
     /// The remote data directory.
     pub data_dir: String,
     /// A marker that is equal on hosts that share the data directory.
-    pub home_marker: Option<String>,
+    pub shared_home_id: Option<String>,
     /// The version of the installed executable.
     pub version: Option<String>,
     /// Its [`build_id`](super::executables::build_id), which agents before 2.1.0 do not report.
@@ -48,12 +48,12 @@ impl HostProfile {
             uid: reply.get("uid")?.parse().ok()?,
             seed_address: seed_address(reply.get("reached"), reply.get("name")),
             data_dir: reply.get("folder")?.to_owned(),
-            home_marker: reply.get("home").map(str::to_owned),
+            shared_home_id: reply.get("home").map(str::to_owned),
             version: reply.version().map(str::to_owned),
             build: reply.get("build").map(str::to_owned),
             udp_ports: reply.values("udp").filter_map(udp::parse_socket).map(|socket| socket.port).collect(),
             tcp_ports: reply.values("tcp").filter_map(listeners::parse_listening_port).collect(),
-            daemon: if let Some(AgentReply::Daemon(daemon)) = reply.answer { daemon } else { None },
+            daemon: if let Some(AgentReply::Daemon(daemon)) = reply.agent_reply { daemon } else { None },
         })
     }
 }
@@ -72,7 +72,7 @@ fn seed_address(ssh_connection: Option<&str>, name: Option<&str>) -> Option<Stri
 }
 
 /// Whether `version` precedes `reference`. An unparsable version counts as older.
-pub(crate) fn is_older(version: &str, reference: &str) -> bool {
+pub(crate) fn is_older_version(version: &str, reference: &str) -> bool {
     version_sort_key(version) < version_sort_key(reference)
 }
 
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_versions_and_treats_invalid_as_older() {
+    fn versions_are_ordered_with_invalid_ones_oldest() {
         for (version, reference) in [
             ("1.9.0", "2.0.0"),
             ("2.0.0-dev", "2.0.0"),
@@ -98,13 +98,16 @@ mod tests {
             ("", "2.0.0-dev"),
             ("two", "2.0.0-dev"),
         ] {
-            assert!(is_older(version, reference) && !is_older(reference, version), "{version} {reference}");
+            assert!(
+                is_older_version(version, reference) && !is_older_version(reference, version),
+                "{version} {reference}"
+            );
         }
-        assert!(!is_older("2.0.0-dev", "2.0.0-dev"));
+        assert!(!is_older_version("2.0.0-dev", "2.0.0-dev"));
     }
 
     #[test]
-    fn seed_is_ssh_server_address_unless_local_only() {
+    fn seed_address_is_ssh_server_address_if_routable() {
         let seed_for = |ssh_connection: &str| seed_address(Some(ssh_connection), Some("node1")).unwrap();
         assert_eq!(seed_for("10.9.0.254 50000 10.9.0.1 22"), "10.9.0.1");
         assert_eq!(seed_for("::1 50000 2001:db8::1 22"), "2001:db8::1");

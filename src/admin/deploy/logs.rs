@@ -7,7 +7,7 @@ use super::remote::RemoteRequest;
 use super::store::DataDir;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::one_line;
+use crate::cli::render::escape_to_one_line;
 use crate::config::ssh_hosts::SshHost;
 
 /// Prints the last `lines` lines of the log on `host`.
@@ -17,16 +17,18 @@ pub(crate) fn run(host: &SshHost, lines: u32, ssh: &SshOptions, console: &Consol
     let request =
         RemoteRequest::new(&AgentRequest::Logs { client_port: network.client_port(), lines }, REQUEST_TIMEOUT);
     let reply = ssh.transport(&network).send(&host, &request);
-    match reply.and_then(|reply| reply.answer.ok_or(HostError::BadReply("peermon net is not installed on this host"))) {
+    match reply
+        .and_then(|reply| reply.agent_reply.ok_or(HostError::BadReply("peermon net is not installed on this host")))
+    {
         Ok(answer) => {
             if let AgentReply::Log(text) = answer {
-                console.print(&text.lines().map(|line| one_line(line) + "\n").collect::<String>())?;
+                console.print(&text.lines().map(|line| escape_to_one_line(line) + "\n").collect::<String>())?;
             }
             Ok(Exit::Success)
         }
         Err(error) => {
             let exit = if error.is_unreachable() { Exit::Network } else { Exit::Failed };
-            let host_prefix = if error.is_local() { String::new() } else { format!("{host}: ") };
+            let host_prefix = if error.is_local_error() { String::new() } else { format!("{host}: ") };
             Err(Failure::new(exit, format_args!("{host_prefix}{}", error.message()), error.hint(&host)))
         }
     }

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_concurrency_and_preserves_order() {
+    fn parallel_map_limits_concurrency_and_keeps_order() {
         let (active, peak) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let items: Vec<usize> = (0..20).collect();
         let start = Instant::now();

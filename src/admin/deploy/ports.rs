@@ -7,17 +7,17 @@ use crate::config::values::Port;
 /// and below the ephemeral ports, which start at 32768.
 const FIRST_PORT: u32 = 10_000;
 const PORTS_PER_BLOCK: u32 = 3;
-const BLOCK_COUNT: u32 = 7_000;
+const PORT_BLOCK_COUNT: u32 = 7_000;
 
 /// The distance to the next candidate block after a conflict. It is large enough to skip the first choices of
 /// neighbouring user IDs.
-const STRIDE: u32 = 997;
+const PORT_BLOCK_RETRY_STRIDE: u32 = 997;
 
 /// Candidate blocks to try before giving up.
-const ATTEMPTS_MAX: u32 = 8;
+const PORT_BLOCK_ATTEMPTS_MAX: u32 = 8;
 
 /// By default, only root can bind lower ports.
-const PRIVILEGED_BELOW: u16 = 1_024;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 
 /// The ports of one network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -46,27 +46,30 @@ impl Ports {
             let daemon = hosts.iter().find_map(|profile| profile.daemon.as_ref());
             daemon.map(|daemon| daemon.ports)
         };
-        let apply_requested = |ports: Self| Self {
+        let apply_requested_ports = |ports: Self| Self {
             gossip: requested.gossip.unwrap_or(ports.gossip),
             client: requested.client.unwrap_or(ports.client),
         };
         if let Some(ports) = existing.or_else(running_ports) {
-            return Some(apply_requested(ports));
+            return Some(apply_requested_ports(ports));
         }
         let uid = hosts.first().map_or(0, |profile| profile.uid);
         let is_usable =
             |ports: &Self| !ports.has_overlap() && hosts.iter().all(|profile| ports.are_free_on(profile, requested));
-        (0..ATTEMPTS_MAX).map(|attempt| apply_requested(Self::candidate_block(uid, attempt))).find(is_usable)
+        (0..PORT_BLOCK_ATTEMPTS_MAX)
+            .map(|attempt| apply_requested_ports(Self::candidate_port_block(uid, attempt)))
+            .find(is_usable)
     }
 
     /// The first candidate block of user `uid`.
     pub fn default_for_uid(uid: u32) -> Self {
-        Self::candidate_block(uid, 0)
+        Self::candidate_port_block(uid, 0)
     }
 
     /// Candidate block number `attempt` of user `uid`.
-    fn candidate_block(uid: u32, attempt: u32) -> Self {
-        let gossip = FIRST_PORT + (uid % BLOCK_COUNT + attempt * STRIDE) % BLOCK_COUNT * PORTS_PER_BLOCK;
+    fn candidate_port_block(uid: u32, attempt: u32) -> Self {
+        let gossip = FIRST_PORT
+            + (uid % PORT_BLOCK_COUNT + attempt * PORT_BLOCK_RETRY_STRIDE) % PORT_BLOCK_COUNT * PORTS_PER_BLOCK;
         let port = |number: u32| number.to_string().parse().expect("all blocks are below 32768");
         Self { gossip: port(gossip), client: port(gossip + 2) }
     }
@@ -77,7 +80,7 @@ impl Ports {
     }
 
     /// Why the daemon running on a host could not move to these ports.
-    pub(crate) fn find_conflict(&self, profile: &HostProfile) -> Option<String> {
+    pub(crate) fn find_port_conflict(&self, profile: &HostProfile) -> Option<String> {
         let current = profile.daemon.as_ref()?.ports;
         let current_udp = [current.gossip.get(), current.gossip.next_port()];
         let new_udp = [self.gossip.get(), self.gossip.next_port()];
@@ -86,7 +89,7 @@ impl Ports {
             Some(format!("UDP port {port} is in use"))
         } else if self.client != current.client && profile.tcp_ports.contains(&self.client.get()) {
             Some(format!("TCP port {} is in use", self.client))
-        } else if self.gossip != current.gossip && self.gossip.get() < PRIVILEGED_BELOW && profile.uid != 0 {
+        } else if self.gossip != current.gossip && self.gossip.get() < FIRST_UNPRIVILEGED_PORT && profile.uid != 0 {
             Some(format!("only root can bind UDP port {}", self.gossip))
         } else {
             None
@@ -117,7 +120,7 @@ mod tests {
             uid,
             seed_address: None,
             data_dir: String::new(),
-            home_marker: None,
+            shared_home_id: None,
             version: None,
             daemon: None,
             udp_ports: udp.iter().copied().collect(),
@@ -138,7 +141,7 @@ mod tests {
     fn default_ports_are_unique_per_user() {
         let mut all_ports = BTreeSet::new();
         for uid in 0..7_000 {
-            let Ports { gossip, client } = Ports::candidate_block(uid, 0);
+            let Ports { gossip, client } = Ports::candidate_port_block(uid, 0);
             for port in [gossip.get(), gossip.next_port(), client.get()] {
                 assert!((10_000..32_768).contains(&port) && all_ports.insert(port), "{uid}: {port}");
             }
@@ -148,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn skips_blocks_in_use_on_any_host() {
+    fn port_ranges_in_use_on_any_host_are_skipped() {
         let free = profile(1000, &[], &[]);
         for taken in [profile(1000, &[13_000], &[]), profile(1000, &[13_001], &[]), profile(1000, &[], &[13_002])] {
             assert_eq!(chosen_ports(RequestedPorts::default(), None, &[free.clone(), taken]), Some((15_991, 15_993)));
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn prefers_requested_then_existing_then_default_ports() {
+    fn port_choice_prefers_requested_then_existing_then_default() {
         let port = |number: &str| number.parse().unwrap();
         let existing = Some(Ports { gossip: port("4000"), client: port("4002") });
         let requested = |gossip: Option<&str>, client: Option<&str>| RequestedPorts {
@@ -185,28 +188,28 @@ mod tests {
     }
 
     #[test]
-    fn detects_conflicts_before_changing_ports() {
+    fn port_conflicts_are_detected_before_ports_change() {
         let port = |number: &str| number.parse().unwrap();
         let ports = |gossip, client| Ports { gossip: port(gossip), client: port(client) };
         // Ports of the daemon itself, of another program, and privileged ones.
         let mut running_host = profile(1000, &[5_000, 5_001, 6_001], &[5_002, 7_000]);
         assert_eq!(
-            ports("6000", "6002").find_conflict(&running_host),
+            ports("6000", "6002").find_port_conflict(&running_host),
             None,
             "without a running daemon, the new one reports the conflict"
         );
         running_host.daemon = Some(running_daemon(Ports { gossip: port("5000"), client: port("5002") }));
         for free in [ports("5000", "5002"), ports("5001", "5003"), ports("4000", "4002")] {
-            assert_eq!(free.find_conflict(&running_host), None, "{free:?}");
+            assert_eq!(free.find_port_conflict(&running_host), None, "{free:?}");
         }
         for (conflicting, reason) in [
             (ports("6000", "6003"), "UDP port 6001 is in use"),
             (ports("4000", "7000"), "TCP port 7000 is in use"),
             (ports("23", "4002"), "only root can bind UDP port 23"),
         ] {
-            assert_eq!(conflicting.find_conflict(&running_host).as_deref(), Some(reason));
+            assert_eq!(conflicting.find_port_conflict(&running_host).as_deref(), Some(reason));
         }
         running_host.uid = 0;
-        assert_eq!(ports("23", "4002").find_conflict(&running_host), None);
+        assert_eq!(ports("23", "4002").find_port_conflict(&running_host), None);
     }
 }

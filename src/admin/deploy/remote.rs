@@ -20,13 +20,13 @@ use crate::config::ssh_hosts::SshHost;
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, SshCommand};
 
 /// The script that runs on the remote host.
-const BOOTSTRAP: &str = include_str!("bootstrap.sh");
+const BOOTSTRAP_SCRIPT: &str = include_str!("bootstrap.sh");
 
 /// The script's first line. If it is missing, a startup file consumed part of stdin and the script is not run.
-pub(crate) const FIRST_LINE: &str = "peermon-net";
+pub(crate) const SCRIPT_FIRST_LINE: &str = "peermon-net";
 
 /// The second line. It stops a replacement shell that reads stdin directly.
-const GUARD_LINE: &str = "[ \"${as_sent-}\" = yes ] || exit 1";
+const SCRIPT_GUARD_LINE: &str = "[ \"${as_sent-}\" = yes ] || exit 1";
 
 /// The placeholder for the request in the script.
 const REQUEST_PLACEHOLDER: &str = "QUESTION";
@@ -36,7 +36,7 @@ pub(crate) const REPLY_PREFIX: &str = "peermon-net ";
 
 /// Options that the user cannot override. Parallel sessions must not prompt, compete for forwarded ports or rewrite
 /// known_hosts. A persistent control master would hold the pipes open, and a banner would hide errors.
-const FORCED_OPTIONS: [&str; 13] = [
+const FORCED_SSH_OPTIONS: [&str; 13] = [
     "-T",
     "-x",
     "-a",
@@ -53,20 +53,20 @@ const FORCED_OPTIONS: [&str; 13] = [
 ];
 
 /// Defaults that the user can override: 10 s to connect, 15 s to detect a dead connection.
-const DEFAULT_OPTIONS: [&str; 6] =
+const DEFAULT_SSH_OPTIONS: [&str; 6] =
     ["-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"];
 
 /// Limit on remote output: enough for 2 MiB of log or a table of a thousand hosts.
-const STDOUT_MAX: u64 = 4 << 20;
+const STDOUT_BYTES_MAX: u64 = 4 << 20;
 
 /// Limit on ssh's diagnostics.
-const STDERR_MAX: u64 = 64 << 10;
+const STDERR_BYTES_MAX: u64 = 64 << 10;
 
 /// Polling interval for ssh's exit after it closes stdout.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long to wait for stderr after ssh exits; a ProxyCommand may keep it open.
-const STDERR_GRACE: Duration = Duration::from_secs(1);
+const STDERR_WAIT_AFTER_EXIT: Duration = Duration::from_secs(1);
 
 /// The ssh client and its options.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ pub(crate) struct RemoteRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemoteReply {
     lines: Vec<(String, String)>,
-    pub answer: Option<AgentReply>,
+    pub agent_reply: Option<AgentReply>,
 }
 
 impl RemoteRequest {
@@ -104,7 +104,7 @@ impl RemoteRequest {
     }
 
     /// Also collects the host profile and creates the data directory.
-    pub fn with_profile(self) -> Self {
+    pub fn with_profile_collection(self) -> Self {
         Self { collect_profile: true, ..self }
     }
 
@@ -116,8 +116,13 @@ impl RemoteRequest {
     /// The bootstrap script without comments and with the request filled in.
     fn script(&self) -> String {
         let collect_profile = if self.collect_profile { "yes" } else { "no" };
-        let mut text = format!("{FIRST_LINE}\n{GUARD_LINE}\nlooks={collect_profile}\nsize={}\n", self.executable.len());
-        for line in BOOTSTRAP.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let mut text = format!(
+            "{SCRIPT_FIRST_LINE}\n{SCRIPT_GUARD_LINE}\nlooks={collect_profile}\nsize={}\n",
+            self.executable.len()
+        );
+        for line in
+            BOOTSTRAP_SCRIPT.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'))
+        {
             text.push_str(if line == REQUEST_PLACEHOLDER { &self.request_json } else { line });
             text.push('\n');
         }
@@ -143,8 +148,8 @@ impl RemoteReply {
             (keyword.to_owned(), rest.to_owned())
         };
         let lines: Vec<(String, String)> = reply_lines.map(split).collect();
-        let answer = lines.iter().find(|(keyword, _)| keyword == "answer");
-        Self { answer: answer.and_then(|(_, json)| serde_json::from_str(json).ok()), lines }
+        let agent_reply = lines.iter().find(|(keyword, _)| keyword == "answer");
+        Self { agent_reply: agent_reply.and_then(|(_, json)| serde_json::from_str(json).ok()), lines }
     }
 
     /// The values of all lines with `keyword`.
@@ -170,7 +175,7 @@ impl RemoteReply {
 
 /// The remote command: sh reads a script of `length` bytes, acknowledges it and runs it.
 fn remote_command(length: usize) -> String {
-    let success_case = format!("{FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
+    let success_case = format!("{SCRIPT_FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
     let first_line_check =
         format!("{{ read -r first; case $first in {success_case} *) echo \"echo {REPLY_PREFIX}cut\";; esac; }}");
     format!("sh -c 'eval \"$(dd ibs=1 obs=65536 count={length} 2>/dev/null | {first_line_check})\"'")
@@ -180,8 +185,8 @@ impl SshTransport {
     /// Runs `request` on `host`.
     pub fn send(&self, host: &SshHost, request: &RemoteRequest) -> Result<RemoteReply, HostError> {
         let script = request.script();
-        let options = FORCED_OPTIONS.map(OsString::from).into_iter().chain(self.args.iter().cloned());
-        let options = options.chain(DEFAULT_OPTIONS.map(OsString::from));
+        let options = FORCED_SSH_OPTIONS.map(OsString::from).into_iter().chain(self.args.iter().cloned());
+        let options = options.chain(DEFAULT_SSH_OPTIONS.map(OsString::from));
         let mut ssh = SshCommand::new(&self.program, options, &host.to_string())
             .with_remote_command(&[remote_command(script.len()).into()])
             .into_process()
@@ -195,8 +200,8 @@ impl SshTransport {
             // Ignore write errors: the remote side reports why it stopped reading.
             thread::spawn(move || stdin.write_all(script.as_bytes()).and_then(|()| stdin.write_all(&executable)));
         }
-        let stdout = read_in_background(ssh.stdout.take(), STDOUT_MAX);
-        let stderr = read_in_background(ssh.stderr.take(), STDERR_MAX);
+        let stdout = read_in_background(ssh.stdout.take(), STDOUT_BYTES_MAX);
+        let stderr = read_in_background(ssh.stderr.take(), STDERR_BYTES_MAX);
         let deadline = Instant::now() + request.timeout;
         let Some((stdout, status)) = wait(&mut ssh, &stdout, deadline) else {
             let _ = ssh.kill();
@@ -204,20 +209,20 @@ impl SshTransport {
             return Err(HostError::Timeout(request.timeout));
         };
         let reply = RemoteReply::parse(&stdout);
-        if let Some(AgentReply::Failed { kind, words: lines }) = reply.answer {
+        if let Some(AgentReply::Failed { kind, words: lines }) = reply.agent_reply {
             return Err(HostError::Failed { kind, lines });
         }
         if let Some(kind) = reply.get("failed") {
             let lines = reply.values("words").map(str::to_owned).collect();
             return Err(HostError::Failed { kind: kind.to_owned(), lines });
         }
-        if reply.has_keyword("answer") && reply.answer.is_none() {
+        if reply.has_keyword("answer") && reply.agent_reply.is_none() {
             return Err(HostError::BadReply("malformed reply from the agent"));
         }
         if reply.has_keyword("done") {
             return Ok(reply);
         }
-        let error_text = stderr.recv_timeout(STDERR_GRACE).unwrap_or_default();
+        let error_text = stderr.recv_timeout(STDERR_WAIT_AFTER_EXIT).unwrap_or_default();
         let error_text = String::from_utf8_lossy(&error_text).into_owned();
         Err(match status.code() {
             Some(EXIT_SSH_FAILED) => HostError::Ssh(error_text),
@@ -276,17 +281,17 @@ mod tests {
     use crate::config::values::Port;
 
     #[test]
-    fn ignores_login_banner_in_reply() {
+    fn login_banner_in_ssh_reply_is_ignored() {
         let stdout = b"Welcome to node1!\npeermon-net system Linux x86_64\n\xff\npeermon-net kept\npeermon-net udp  a b\n$ \npeermon-net answer {\"ended\":true}\npeermon-net done\n";
         let reply = RemoteReply::parse(stdout);
         assert_eq!(reply.get("system"), Some("Linux x86_64"));
         assert!(reply.has_keyword("kept") && reply.has_keyword("done") && !reply.has_keyword("Welcome"));
         assert_eq!(reply.values("udp").collect::<Vec<_>>(), [" a b"]);
-        assert_eq!((reply.get("kept"), &reply.answer), (None, &Some(AgentReply::Ended(true))));
+        assert_eq!((reply.get("kept"), &reply.agent_reply), (None, &Some(AgentReply::Ended(true))));
     }
 
     #[test]
-    fn debug_output_omits_key() {
+    fn request_debug_output_omits_cluster_key() {
         let ports = Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() };
         let spec = DaemonSpec { ports, machines: String::new(), key: "5ec2e7".into(), files: String::new() };
         let request = RemoteRequest::new(&AgentRequest::Start(spec), Duration::ZERO);
@@ -295,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn hung_session_times_out() {
+    fn hung_ssh_session_times_out() {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("ssh");
         fs::write(&program, "#!/bin/sh\necho peermon-net system Linux\nexec sleep 60\n").unwrap();
@@ -325,7 +330,7 @@ mod tests {
             Duration::ZERO,
         );
         let script = home.path().join("script");
-        fs::write(&script, request.script().replacen(FIRST_LINE, "as_sent=yes", 1)).unwrap();
+        fs::write(&script, request.script().replacen(SCRIPT_FIRST_LINE, "as_sent=yes", 1)).unwrap();
         let output = Command::new("sh").arg(&script).env("XDG_DATA_HOME", home.path()).output().unwrap();
         assert!(RemoteReply::parse(&output.stdout).has_keyword("done"), "{output:?}");
         assert_eq!(fs::read_to_string(bin.join("asked")).unwrap(), request.request_json + "\n");

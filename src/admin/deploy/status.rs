@@ -1,17 +1,19 @@
 //! `peermon net status`: queries the daemon on every host.
 
 use super::error::HostError;
-use super::fleet::{REQUEST_TIMEOUT, SshOptions, failures, load_existing_network, send_to_all, summarise_failures};
+use super::fleet::{
+    REQUEST_TIMEOUT, SshOptions, failures, load_existing_network, send_to_all_hosts, summarise_failures,
+};
 use super::protocol::{AgentReply, AgentRequest, StatusSummary};
 use super::remote::{RemoteReply, RemoteRequest};
 use super::store::DataDir;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::net::{DeployState, NetRow, format_table as table};
+use crate::cli::render::net::{DeployState, DeploymentStatusRow, format_table as table};
 use crate::config::ssh_hosts::SshHost;
 
 impl StatusSummary {
-    fn is_alone(&self) -> bool {
+    fn has_no_peers(&self) -> bool {
         self.others == 0 || self.isolated
     }
 
@@ -35,8 +37,8 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     let network = load_existing_network(&DataDir::for_current_user()?)?;
     let transport = ssh.transport(&network);
     let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, REQUEST_TIMEOUT);
-    let outcomes = send_to_all(&network.hosts, &request, &transport, "checking", console)?;
-    let rows: Vec<NetRow> =
+    let outcomes = send_to_all_hosts(&network.hosts, &request, &transport, "checking", console)?;
+    let rows: Vec<DeploymentStatusRow> =
         outcomes.iter().map(|(host, result)| status_row(host, result, outcomes.len() == 1)).collect();
     console.print(&table(&rows, console.style()))?;
 
@@ -75,12 +77,12 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
 }
 
 /// `is_single_host` means that the network has one host, so having no peers is normal.
-fn status_row(host: &SshHost, reply: &Result<RemoteReply, HostError>, is_single_host: bool) -> NetRow {
+fn status_row(host: &SshHost, reply: &Result<RemoteReply, HostError>, is_single_host: bool) -> DeploymentStatusRow {
     let host = host.to_string();
     let reply = match reply {
         Ok(reply) => reply,
         Err(error) => {
-            return NetRow {
+            return DeploymentStatusRow {
                 host,
                 state: DeployState::Unknown,
                 version: None,
@@ -89,16 +91,16 @@ fn status_row(host: &SshHost, reply: &Result<RemoteReply, HostError>, is_single_
             };
         }
     };
-    let daemon = if let Some(AgentReply::Daemon(daemon)) = &reply.answer { daemon.as_ref() } else { None };
+    let daemon = if let Some(AgentReply::Daemon(daemon)) = &reply.agent_reply { daemon.as_ref() } else { None };
     match daemon.and_then(|daemon| daemon.saying.clone()) {
-        Some(status) => NetRow {
+        Some(status) => DeploymentStatusRow {
             host,
-            state: if status.is_alone() && !is_single_host { DeployState::Isolated } else { DeployState::Up },
+            state: if status.has_no_peers() && !is_single_host { DeployState::Isolated } else { DeployState::Up },
             details: status.describe(),
             version: Some(status.version),
             up_seconds: Some(status.up_seconds),
         },
-        None => NetRow {
+        None => DeploymentStatusRow {
             host,
             state: DeployState::Down,
             version: reply.version().map(str::to_owned),
@@ -113,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn isolated_daemon_counts_no_peers() {
+    fn isolated_daemon_is_described_as_having_no_peers() {
         assert_eq!(describe_peers(2, false), "sees 2 peers");
         assert!(describe_peers(2, true).starts_with("sees no peers"));
     }

@@ -58,7 +58,7 @@ impl DataDir {
     pub fn for_current_user() -> Result<Self, Failure> {
         let data_home = dirs::data_dir().filter(|dir| dir.is_absolute());
         data_home
-            .map(|dir| Self(dir.join(deployment::DIRECTORY)))
+            .map(|dir| Self(dir.join(deployment::DEPLOYMENT_DIRECTORY)))
             .ok_or_else(|| Failure::new(Exit::Failed, "cannot determine your home directory", "set HOME"))
     }
 
@@ -66,14 +66,18 @@ impl DataDir {
     /// writes are atomic.
     pub fn lock(&self) -> Result<Option<Lock>, Failure> {
         let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(self.config_dir()).map_err(|error| cannot_write(&self.0, &error))?;
+        builder
+            .recursive(true)
+            .mode(0o700)
+            .create(self.config_dir())
+            .map_err(|error| write_failure(&self.0, &error))?;
         let path = self.0.join("lock");
         let start = Instant::now();
         loop {
             match lock::try_acquire(&path) {
                 Ok(Some(lock)) => return Ok(Some(lock)),
                 Err(error) if matches!(error.raw_os_error(), Some(libc::ENOLCK | libc::EOPNOTSUPP)) => return Ok(None),
-                Err(error) => return Err(cannot_write(&path, &error)),
+                Err(error) => return Err(write_failure(&path, &error)),
                 Ok(None) if start.elapsed() < LOCK_TIMEOUT => thread::sleep(POLL_INTERVAL),
                 Ok(None) => {
                     let message =
@@ -116,7 +120,7 @@ impl DataDir {
         if fs::read_to_string(&path).is_ok_and(|old| old == text) {
             return Ok(());
         }
-        atomic_file::replace(&path, &text).map_err(|error| cannot_write(&path, &error))
+        atomic_file::replace(&path, &text).map_err(|error| write_failure(&path, &error))
     }
 
     /// Reads the key file, creating it if necessary. Concurrent callers get the same key.
@@ -141,10 +145,10 @@ impl DataDir {
                 Ok(()) => {}
                 // Another host with the same home has just created it.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => thread::sleep(POLL_INTERVAL),
-                Err(error) => return Err(cannot_write(&path, &error)),
+                Err(error) => return Err(write_failure(&path, &error)),
             }
         }
-        Err(cannot_write(&path, &io::ErrorKind::AlreadyExists.into()))
+        Err(write_failure(&path, &io::ErrorKind::AlreadyExists.into()))
     }
 
     /// Removes the saved network and key. The lock file stays because other processes may be waiting on it.
@@ -153,7 +157,7 @@ impl DataDir {
     }
 
     /// Removes the files that `peermon net up` installed on this host.
-    pub fn purge_host(&self) {
+    pub fn purge_host_files(&self) {
         let files = [self.executable(), self.key_file(), self.seed_file(), self.0.join("home")];
         let parent = self.0.parent().unwrap_or(&self.0).to_owned();
         remove(&files, &[self.0.join("bin"), self.config_dir(), self.0.clone(), parent]);
@@ -219,7 +223,7 @@ fn remove(files: &[PathBuf], dirs: &[PathBuf]) {
     dirs.iter().for_each(|dir| drop(fs::remove_dir(dir)));
 }
 
-fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+fn write_failure(path: &Path, error: &io::Error) -> Failure {
     let message = format!("cannot write {} ({error})", path.display());
     Failure::new(Exit::Failed, message, "check the directory's permissions and free space")
 }
@@ -261,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_invalid_or_world_readable_key_file() {
+    fn invalid_or_world_readable_key_file_is_rejected() {
         let root = tempfile::tempdir().unwrap();
         let data_dir = DataDir(root.path().join("net"));
         drop(data_dir.lock().unwrap());
@@ -275,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_callers_create_one_private_key() {
+    fn concurrent_key_creation_yields_one_private_key_file() {
         let root = tempfile::tempdir().unwrap();
         let data_dir = DataDir(root.path().join("net"));
         drop(data_dir.lock().unwrap());

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::error::{EXCERPT_MAX, HostError};
+use super::error::{EXCERPT_CHARS_MAX, HostError};
 use super::executables::Executables;
 use super::fleet::{
-    REQUEST_TIMEOUT, SshOptions, load_existing_network, report_failure, send_to_all, summarise_failures,
+    REQUEST_TIMEOUT, SshOptions, load_existing_network, report_failure, send_to_all_hosts, summarise_failures,
 };
 use super::host_profile::HostProfile;
 use super::parallel;
@@ -18,7 +18,7 @@ use super::remote::{RemoteRequest, SshTransport};
 use super::store::{DataDir, SavedNetwork};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::{UNTRUSTED_LINE_MAX, excerpt};
+use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
 use crate::config::seeds::HostAddress;
@@ -47,14 +47,14 @@ pub(crate) fn up(
     if hosts.is_empty() && data_dir.load_network()?.hosts.is_empty() {
         return Err(no_hosts_error("no hosts specified, and there is no network yet"));
     }
-    bring_up(&data_dir, hosts, ports, ssh, console)
+    bring_up_network(&data_dir, hosts, ports, ssh, console)
 }
 
 /// `peermon net add`
 pub(crate) fn add(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let data_dir = DataDir::for_current_user()?;
     load_existing_network(&data_dir)?;
-    bring_up(&data_dir, hosts, RequestedPorts::default(), ssh, console)
+    bring_up_network(&data_dir, hosts, RequestedPorts::default(), ssh, console)
 }
 
 pub(crate) fn no_hosts_error(message: &str) -> Failure {
@@ -72,7 +72,7 @@ type RunningHost = (SshHost, NamedHost);
 
 /// What to copy to a host in addition to the key and the seed list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Payload {
+enum UploadPayload {
     /// The executable, unless the installed one is current.
     Executable,
     /// Nothing: a host with the same home directory has just received the executable.
@@ -80,7 +80,7 @@ enum Payload {
 }
 
 /// The deployment parameters that all hosts share.
-struct Plan<'a> {
+struct DeploymentPlan<'a> {
     transport: &'a SshTransport,
     console: &'a Console,
     executables: Executables,
@@ -91,7 +91,7 @@ struct Plan<'a> {
 }
 
 /// Deploys to `new_hosts` and to the saved hosts.
-fn bring_up(
+fn bring_up_network(
     data_dir: &DataDir,
     new_hosts: &[SshHost],
     requested: RequestedPorts,
@@ -107,10 +107,10 @@ fn bring_up(
     }
     let mut failed: Vec<(SshHost, HostError)> = Vec::new();
 
-    let request =
-        RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, REQUEST_TIMEOUT).with_profile();
+    let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, REQUEST_TIMEOUT)
+        .with_profile_collection();
     let mut candidates = Vec::new();
-    for (host, result) in send_to_all(&hosts, &request, &transport, "checking", console)? {
+    for (host, result) in send_to_all_hosts(&hosts, &request, &transport, "checking", console)? {
         match result.and_then(HostProfile::from_reply) {
             Ok(profile) => candidates.push(StartingHost { host: host.clone(), profile }),
             Err(error) => failed.push((host.clone(), error)),
@@ -124,15 +124,15 @@ fn bring_up(
         validate_ports(ports)?;
         // Never stop a running daemon if its replacement could not bind the new ports.
         for StartingHost { host, profile } in &candidates {
-            if let Some(error) = ports.find_conflict(profile) {
+            if let Some(error) = ports.find_port_conflict(profile) {
                 let hint = "choose different ports with -p and -l; the running daemons were not changed";
                 return Err(Failure::new(Exit::Usage, format_args!("{host}: {error}"), hint));
             }
         }
         network.ports = Some(ports);
         let (seed_text, key) = (seed_file_text(&profiles, ports), data_dir.load_or_create_key()?);
-        let files_fingerprint = fingerprint(&seed_text, &key);
-        let plan = Plan {
+        let files_fingerprint = fingerprint_seeds_and_key(&seed_text, &key);
+        let plan = DeploymentPlan {
             transport: &transport,
             console,
             executables: Executables::for_hosts(profiles.iter().copied())?,
@@ -143,7 +143,7 @@ fn bring_up(
             ),
             files_fingerprint,
         };
-        for (candidate, outcome) in start_all(&plan, candidates) {
+        for (candidate, outcome) in start_all_daemons(&plan, candidates) {
             match outcome {
                 Ok(status) => members.push((candidate, status)),
                 Err(error) => failed.push((candidate.host, error)),
@@ -169,7 +169,7 @@ fn bring_up(
         safe_dir_for_hint(members.iter().map(|(candidate, _)| candidate.profile.data_dir.as_str())).to_owned();
     let members: Vec<RunningHost> =
         members.into_iter().map(|(candidate, status)| (candidate.host, status.member)).collect();
-    let failed_before = failed.len();
+    let earlier_failure_count = failed.len();
     let connectivity_errors = match network.ports {
         Some(ports) if !members.is_empty() => wait_for_convergence(&transport, ports, &members, &mut failed, console)?,
         Some(_) | None => Vec::new(),
@@ -181,7 +181,7 @@ fn bring_up(
         console.print_failure(failure);
     }
     // Some daemons may have exited since they started.
-    let up_count = members.len() - (failed.len() - failed_before);
+    let up_count = members.len() - (failed.len() - earlier_failure_count);
     if let Some(ports) = network.ports.filter(|_| up_count > 0) {
         print_usage(ports, &remote_dir, up_count, console);
     }
@@ -251,31 +251,35 @@ fn seed_file_text(hosts: &[&HostProfile], ports: Ports) -> String {
 }
 
 /// A fingerprint that shows whether a daemon has loaded these files, without revealing the key.
-fn fingerprint(seed_text: &str, key: &str) -> String {
+fn fingerprint_seeds_and_key(seed_text: &str, key: &str) -> String {
     let digest = Sha256::new().chain_update(seed_text).chain_update([0]).chain_update(key).finalize();
     digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Starts all hosts. The executable is copied once per shared home directory, and again only if that fails.
-fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHost, Result<StatusSummary, HostError>)> {
+fn start_all_daemons(
+    plan: &DeploymentPlan<'_>,
+    candidates: Vec<StartingHost>,
+) -> Vec<(StartingHost, Result<StatusSummary, HostError>)> {
     let (up_to_date, outdated): (Vec<StartingHost>, Vec<StartingHost>) =
         candidates.into_iter().partition(|candidate| plan.is_up_to_date(&candidate.profile));
     let mut homes = BTreeSet::new();
     let (first_per_home, rest): (Vec<StartingHost>, Vec<StartingHost>) = outdated
         .into_iter()
-        .partition(|candidate| candidate.profile.home_marker.as_ref().is_none_or(|home| homes.insert(home.clone())));
+        .partition(|candidate| candidate.profile.shared_home_id.as_ref().is_none_or(|home| homes.insert(home.clone())));
     let outcomes = parallel::map(&first_per_home, plan.transport.jobs, (plan.console, "starting"), |candidate| {
-        plan.start(candidate, Payload::Executable)
+        plan.start(candidate, UploadPayload::Executable)
     });
-    let supplied_homes: BTreeSet<String> = first_per_home
+    let homes_with_executable: BTreeSet<String> = first_per_home
         .iter()
         .zip(&outcomes)
         .filter(|(_, outcome)| outcome.is_ok())
-        .filter_map(|(candidate, _)| candidate.profile.home_marker.clone())
+        .filter_map(|(candidate, _)| candidate.profile.shared_home_id.clone())
         .collect();
-    let rest_outcomes = parallel::map(&rest, plan.transport.jobs, (plan.console, "starting"), |candidate| {
-        let is_supplied = candidate.profile.home_marker.as_ref().is_some_and(|home| supplied_homes.contains(home));
-        plan.start(candidate, if is_supplied { Payload::Nothing } else { Payload::Executable })
+    let remaining_host_outcomes = parallel::map(&rest, plan.transport.jobs, (plan.console, "starting"), |candidate| {
+        let home_has_executable =
+            candidate.profile.shared_home_id.as_ref().is_some_and(|home| homes_with_executable.contains(home));
+        plan.start(candidate, if home_has_executable { UploadPayload::Nothing } else { UploadPayload::Executable })
     });
     let up_to_date = up_to_date.into_iter().map(|candidate| {
         let daemon = candidate.profile.daemon.as_ref();
@@ -283,10 +287,13 @@ fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHos
             daemon.and_then(|daemon| daemon.saying.clone()).ok_or(HostError::BadReply("the daemon is not responding"));
         (candidate, status)
     });
-    up_to_date.chain(first_per_home.into_iter().zip(outcomes)).chain(rest.into_iter().zip(rest_outcomes)).collect()
+    up_to_date
+        .chain(first_per_home.into_iter().zip(outcomes))
+        .chain(rest.into_iter().zip(remaining_host_outcomes))
+        .collect()
 }
 
-impl Plan<'_> {
+impl DeploymentPlan<'_> {
     /// Whether the host already runs a responsive, up-to-date daemon with the desired configuration.
     fn is_up_to_date(&self, profile: &HostProfile) -> bool {
         let matches_plan = |daemon: &DeployedDaemon| {
@@ -299,15 +306,15 @@ impl Plan<'_> {
         !self.executables.should_replace_on(profile) && profile.daemon.as_ref().is_some_and(matches_plan)
     }
 
-    fn start(&self, candidate: &StartingHost, payload: Payload) -> Result<StatusSummary, HostError> {
+    fn start(&self, candidate: &StartingHost, payload: UploadPayload) -> Result<StatusSummary, HostError> {
         let profile = &candidate.profile;
         let request = self.request.clone();
-        let request = if payload == Payload::Executable && self.executables.should_replace_on(profile) {
-            request.with_executable(self.executables.select_for(profile)?)
+        let request = if payload == UploadPayload::Executable && self.executables.should_replace_on(profile) {
+            request.with_executable(self.executables.select_for_host(profile)?)
         } else {
             request
         };
-        match self.transport.send(&candidate.host, &request)?.answer {
+        match self.transport.send(&candidate.host, &request)?.agent_reply {
             Some(AgentReply::Up(status)) => Ok(status),
             _ => Err(HostError::BadReply("the daemon is not responding")),
         }
@@ -334,7 +341,7 @@ fn wait_for_convergence(
     });
     let mut results = Vec::new();
     for ((host, member), reply) in members.iter().zip(replies) {
-        match reply.map(|reply| reply.answer) {
+        match reply.map(|reply| reply.agent_reply) {
             Ok(Some(AgentReply::Met { missing, table })) => results.push((host, member, missing, table)),
             Ok(_) => failed.push((host.clone(), HostError::BadReply("the daemon is not responding"))),
             Err(error) => failed.push((host.clone(), error)),
@@ -344,7 +351,7 @@ fn wait_for_convergence(
     let live_members: Vec<&NamedHost> = results.iter().map(|(_, member, ..)| *member).collect();
     let mut table = None;
     // For each host, the peers that cannot see it.
-    let mut unseen: BTreeMap<&NamedHost, Vec<String>> = BTreeMap::new();
+    let mut peers_missing_each_host: BTreeMap<&NamedHost, Vec<String>> = BTreeMap::new();
     let mut isolated_hosts = Vec::new();
     for (host, _, missing, text) in &results {
         let missing: Vec<&NamedHost> = live_members.iter().copied().filter(|member| missing.contains(member)).collect();
@@ -352,35 +359,36 @@ fn wait_for_convergence(
             isolated_hosts.push(host.to_string());
         } else {
             for member in &missing {
-                unseen.entry(member).or_default().push(host.to_string());
+                peers_missing_each_host.entry(member).or_default().push(host.to_string());
             }
         }
         if table.is_none() || missing.is_empty() {
-            let lines: String = text.lines().map(|line| excerpt(line, UNTRUSTED_LINE_MAX) + "\n").collect();
+            let lines: String = text.lines().map(|line| excerpt(line, UNTRUSTED_LINE_CHARS_MAX) + "\n").collect();
             table = table.filter(|(seen_all, _)| *seen_all).or(Some((missing.is_empty(), lines)));
         }
     }
     if let Some((_, text)) = table {
         console.print(&text)?;
     }
-    let firewall = format!(
+    let firewall_hint = format!(
         "allow UDP ports {} and {} in the firewalls between these hosts",
         ports.gossip,
         ports.gossip.next_port()
     );
-    let to_failure = |message: String| Failure::new(Exit::Partial, message, &firewall);
+    let to_failure = |message: String| Failure::new(Exit::Partial, message, &firewall_hint);
     let connectivity_errors = isolated_hosts.iter().map(|host| to_failure(format!("{host} sees no peers")));
-    let unseen = unseen.iter().map(|(member, observers)| {
-        to_failure(format!("{} is not seen by {}", excerpt(&member.name, EXCERPT_MAX), observers.join(", ")))
+    let peers_missing_each_host = peers_missing_each_host.iter().map(|(member, observers)| {
+        to_failure(format!("{} is not seen by {}", excerpt(&member.name, EXCERPT_CHARS_MAX), observers.join(", ")))
     });
-    Ok(connectivity_errors.chain(unseen).collect())
+    Ok(connectivity_errors.chain(peers_missing_each_host).collect())
 }
 
 /// The directory to show in a suggested command. Remote output is untrusted, so it is used only if all hosts agree and
 /// it has no shell metacharacters.
 fn safe_dir_for_hint<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -> &'a str {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
-    let is_safe = |dir: &&str| dir.starts_with('/') && dir.len() <= EXCERPT_MAX && dir.bytes().all(is_plain);
+    let is_shell_safe_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
+    let is_safe =
+        |dir: &&str| dir.starts_with('/') && dir.len() <= EXCERPT_CHARS_MAX && dir.bytes().all(is_shell_safe_byte);
     let first = reported_dirs.next().filter(is_safe);
     first.filter(|dir| reported_dirs.all(|other| other == *dir)).unwrap_or(DEFAULT_DATA_DIR)
 }
@@ -402,7 +410,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hint_uses_remote_dir_only_if_unanimous_and_shell_safe() {
+    fn hint_names_remote_dir_only_if_shared_and_shell_safe() {
         let ada = "/home/ada/.local/share/peermon/net";
         for (reported, expected) in [
             (&[ada][..], ada),
@@ -420,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_client_port_that_overlaps_gossip_ports() {
+    fn client_port_overlapping_gossip_ports_is_rejected() {
         for (gossip, client, hint) in
             [("13000", "13001", "use -l 13002"), ("65533", "65534", "use -l 65532"), ("65534", "65534", "use -l 65533")]
         {

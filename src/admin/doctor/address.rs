@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::check::DoctorCheck;
 use super::files::ConfigFiles;
-use super::input::CheckInput;
+use super::input::DoctorInput;
 use crate::cli::demo;
 use crate::cli::render::doctor::Finding;
 use crate::config::DaemonSettings;
@@ -30,18 +30,18 @@ struct AddressState<'a> {
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The fix for an address on a host-internal bridge.
-const BRIDGE_FIX: &str = "set interface = \"NAME\" under [host] in peermon.toml (see ip address), then";
+const BRIDGE_ADDRESS_FIX: &str = "set interface = \"NAME\" under [host] in peermon.toml (see ip address), then";
 
 /// The address that the daemon advertises or would advertise; `None` if the settings are unreadable.
-pub(crate) fn advertised_address(input: &CheckInput, config_files: &ConfigFiles) -> Option<Result<IpAddr, String>> {
+pub(crate) fn advertised_address(input: &DoctorInput, config_files: &ConfigFiles) -> Option<Result<IpAddr, String>> {
     match (&input.running, &input.settings) {
         (Ok(running), _) => Some(Ok(running.status.address)),
-        (Err(_), Ok(settings)) => Some(predict_address(settings, config_files)),
+        (Err(_), Ok(settings)) => Some(predict_advertised_address(settings, config_files)),
         (Err(_), Err(_)) => None,
     }
 }
 
-pub(crate) fn check_address(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
     if let Ok(running) = &input.running
         && let Some(reason) = &running.status.waits_for
     {
@@ -76,17 +76,18 @@ pub(crate) fn check_address(input: &CheckInput, config_files: &ConfigFiles) -> F
 }
 
 /// The address that a daemon would choose if it started now.
-fn predict_address(settings: &DaemonSettings, config_files: &ConfigFiles) -> Result<IpAddr, String> {
+fn predict_advertised_address(settings: &DaemonSettings, config_files: &ConfigFiles) -> Result<IpAddr, String> {
     let seeds = config_files.seeds.as_ref().ok().and_then(|(seeds, _)| seeds.as_deref()).unwrap_or_default();
     let (peers, is_unresolved) = daemon::resolve_with_timeout(seeds.to_vec(), RESOLVE_TIMEOUT);
     let allowed_networks = config_files.valid_ips.as_ref().map(|(list, _)| list.clone()).unwrap_or_default();
-    let needs = AddressRequirements {
+    let address_requirements = AddressRequirements {
         peers: &peers,
         has_unresolved_seeds: is_unresolved,
         allowlist: allowed_networks,
         ..AddressRequirements::default()
     };
-    let advertised = addresses::choose(&daemon::address_preference(settings), &needs, settings.port.get());
+    let advertised =
+        addresses::choose(&daemon::address_preference(settings), &address_requirements, settings.port.get());
     let advertised = advertised.map_err(|error| error.to_string())?;
     Ok(advertised.address)
 }
@@ -130,15 +131,15 @@ fn evaluate_address(state: &AddressState<'_>, valid_ips: &Path, reload: &str, re
     if let Some(link_problem) = link_problem {
         return DoctorCheck::Address.warn(
             format!("{address} is on {name}, {link_problem}; peers may be unable to reach it"),
-            format!("{BRIDGE_FIX} {restart}"),
+            format!("{BRIDGE_ADDRESS_FIX} {restart}"),
         );
     }
-    let accepted = match allowed_networks {
+    let allowlist_note = match allowed_networks {
         Some(list) if list.is_empty() => ", all addresses are accepted",
         Some(_) => ", accepted by valid_ips",
         None => "",
     };
-    DoctorCheck::Address.ok(format!("{address} on {name}{accepted}"))
+    DoctorCheck::Address.ok(format!("{address} on {name}{allowlist_note}"))
 }
 
 #[cfg(test)]
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn address_must_be_on_an_interface_and_allowed() {
+    fn address_check_requires_allowed_interface_address() {
         assert_finding("192.0.2.1", false, Some("eth0"), None, CheckVerdict::Ok, "192.0.2.1 on eth0, all addresses");
         assert_finding("192.0.2.1", false, Some("eth0"), Some("192.0.2"), CheckVerdict::Ok, "accepted by valid_ips");
         assert_finding("192.0.2.1", false, Some("eth0"), Some("192.0.3"), CheckVerdict::Fail, "is not in 'v; x'");

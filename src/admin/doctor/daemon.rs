@@ -11,7 +11,7 @@ use nix::libc;
 use nix::unistd::gethostname;
 
 use super::check::DoctorCheck;
-use super::input::{CheckInput, RunningDaemon, has_systemd};
+use super::input::{DoctorInput, RunningDaemon, has_systemd};
 use super::state_dir;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
@@ -26,7 +26,7 @@ use crate::os::process::{privileges, processes, tool};
 use crate::os::services;
 
 /// Timeout for systemctl and journalctl.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const SYSTEMD_COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Installed on hosts without systemd.
 const INIT_SCRIPT: &str = "/etc/init.d/peermon";
@@ -34,13 +34,13 @@ const INIT_SCRIPT: &str = "/etc/init.d/peermon";
 /// Bytes read from the end of a log.
 const LOG_TAIL_BYTES: u64 = 64 << 10;
 
-pub(crate) fn check_daemon(input: &CheckInput) -> Finding {
+pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
     let mut finding = diagnose(input);
     if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(port)) = (&input.running, &input.selected_daemon)
         && let Some(deployed_port) =
             deployment::client_port(&input.environment).filter(|deployed_port| deployed_port != port)
     {
-        let selection_hint = deployment::selection_hint(deployed_port);
+        let selection_hint = deployment::port_selection_hint(deployed_port);
         finding.fix = Some(match finding.fix {
             Some(fix) if input.deployment.is_none() => format!("{fix} (or, {selection_hint})"),
             Some(_) | None => selection_hint,
@@ -49,23 +49,23 @@ pub(crate) fn check_daemon(input: &CheckInput) -> Finding {
     finding
 }
 
-fn no_deployed_daemon(input: &CheckInput) -> Finding {
-    let log = last_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
+fn missing_deployed_daemon_finding(input: &DoctorInput) -> Finding {
+    let log = last_logged_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
     DoctorCheck::Daemon.fail(
         format!("no daemon answers at client port {}{log}", input.client_port()),
         "run peermon net up on the machine where you created the network",
     )
 }
 
-fn diagnose(input: &CheckInput) -> Finding {
+fn diagnose(input: &DoctorInput) -> Finding {
     match &input.running {
         Ok(running) => check_running_daemon(input, running),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
         Err(error @ ClientError::NoDaemon(_)) if matches!(input.selected_daemon, DaemonSelector::At(_)) => {
             DoctorCheck::Daemon.fail(error.to_string(), "specify the socket or HOST:PORT of a running daemon")
         }
-        Err(ClientError::NoDaemon(_)) if input.deployment.is_some() => no_deployed_daemon(input),
-        Err(ClientError::NoDaemon(_)) if input.is_other_network() => DoctorCheck::Daemon.fail(
+        Err(ClientError::NoDaemon(_)) if input.deployment.is_some() => missing_deployed_daemon_finding(input),
+        Err(ClientError::NoDaemon(_)) if input.targets_unconfigured_port() => DoctorCheck::Daemon.fail(
             format!("no daemon answers at client port {}", input.client_port()),
             format!(
                 "start a daemon with -l {}, or run peermon net up if you created the network that way",
@@ -87,7 +87,7 @@ fn diagnose(input: &CheckInput) -> Finding {
     }
 }
 
-fn check_running_daemon(input: &CheckInput, running: &RunningDaemon) -> Finding {
+fn check_running_daemon(input: &DoctorInput, running: &RunningDaemon) -> Finding {
     let RunningDaemon { endpoint, status, checkup, .. } = running;
     if status.is_gossip_stalled() {
         return DoctorCheck::Daemon.fail(
@@ -121,7 +121,7 @@ fn check_running_daemon(input: &CheckInput, running: &RunningDaemon) -> Finding 
         );
     }
     // The location of another user's private state is unknown.
-    let is_state_dir_known = input.realm == DaemonScope::System || input.uid == privileges::current_uid();
+    let is_state_dir_known = input.daemon_scope == DaemonScope::System || input.uid == privileges::current_uid();
     if running.is_trusted
         && checkup.is_some()
         && is_state_dir_known
@@ -144,7 +144,7 @@ fn system_host_name() -> Option<HostName> {
 }
 
 /// Diagnoses a daemon that accepts connections but does not reply.
-fn diagnose_hang(input: &CheckInput, error: &ClientError) -> Finding {
+fn diagnose_hang(input: &DoctorInput, error: &ClientError) -> Finding {
     // A daemon named with --socket need not be the process that holds the gossip port.
     let is_default_daemon = matches!(input.selected_daemon, DaemonSelector::OfPort(_));
     let port_holder_pid = || {
@@ -182,15 +182,15 @@ fn find_gossip_socket(port: u16) -> Option<UdpSocket> {
 }
 
 /// Explains a missing daemon from port conflicts, the unit state and the log, in that order.
-fn diagnose_missing_daemon(input: &CheckInput, symptom: &str) -> Finding {
+fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
     let port = input.port();
     if let Some(socket) = find_gossip_socket(port) {
-        return port_conflict(symptom, &socket);
+        return port_conflict_finding(symptom, &socket);
     }
-    let log = last_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
-    match unit_state(input.realm) {
-        UnitState::Unknown => {
-            let start = match input.realm {
+    let log = last_logged_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
+    match unit_state(input.daemon_scope) {
+        SystemdUnitState::Unknown => {
+            let start = match input.daemon_scope {
                 DaemonScope::System if Path::new(INIT_SCRIPT).exists() => services::service_command("start", "peermon"),
                 DaemonScope::System => {
                     "sudo peermon daemon --detach, or peermon daemon --user --detach for a private network".to_owned()
@@ -199,15 +199,18 @@ fn diagnose_missing_daemon(input: &CheckInput, symptom: &str) -> Finding {
             };
             DoctorCheck::Daemon.fail(format!("{symptom}, and UDP port {port} is not in use{log}"), start)
         }
-        UnitState::Stopped => DoctorCheck::Daemon.fail(
+        SystemdUnitState::Stopped => DoctorCheck::Daemon.fail(
             format!("{symptom}: peermon.service is stopped{log}"),
-            systemctl_command(input.realm, "enable --now peermon"),
+            systemctl_command(input.daemon_scope, "enable --now peermon"),
         ),
-        UnitState::Failed(result) => DoctorCheck::Daemon.fail(
+        SystemdUnitState::Failed(result) => DoctorCheck::Daemon.fail(
             format!("{symptom}: peermon.service has failed ({result}){log}"),
-            format!("check journalctl -u peermon -n 20, then {}", systemctl_command(input.realm, "restart peermon")),
+            format!(
+                "check journalctl -u peermon -n 20, then {}",
+                systemctl_command(input.daemon_scope, "restart peermon")
+            ),
         ),
-        UnitState::Running => DoctorCheck::Daemon.fail(
+        SystemdUnitState::Running => DoctorCheck::Daemon.fail(
             format!(
                 "{symptom}, although peermon.service is running; its client port may not be {}{log}",
                 input.client_port()
@@ -217,12 +220,12 @@ fn diagnose_missing_daemon(input: &CheckInput, symptom: &str) -> Finding {
     }
 }
 
-fn port_conflict(symptom: &str, socket: &UdpSocket) -> Finding {
+fn port_conflict_finding(symptom: &str, socket: &UdpSocket) -> Finding {
     let user = processes::user_name(socket.uid);
     let port = socket.port;
-    let is_private_to_another = ![0, privileges::current_uid()].contains(&socket.uid) && user != privileges::USER;
+    let is_owned_by_other_user = ![0, privileges::current_uid()].contains(&socket.uid) && user != privileges::USER;
     match processes::find_socket_holder(socket.inode) {
-        Some(process) if process.name == "peermon" && is_private_to_another => DoctorCheck::Daemon.fail(
+        Some(process) if process.name == "peermon" && is_owned_by_other_user => DoctorCheck::Daemon.fail(
             format!("{symptom}, but a private daemon of {user} (process {}) holds UDP port {port}", process.pid),
             format!("to check that daemon, run peermon doctor as {user}"),
         ),
@@ -253,7 +256,7 @@ fn port_conflict(symptom: &str, socket: &UdpSocket) -> Finding {
 
 /// The state of the daemon's systemd unit.
 #[derive(Debug, PartialEq, Eq)]
-enum UnitState {
+enum SystemdUnitState {
     /// There is no systemd, or no such unit.
     Unknown,
     Stopped,
@@ -261,25 +264,26 @@ enum UnitState {
     Running,
 }
 
-fn unit_state(realm: DaemonScope) -> UnitState {
+fn unit_state(realm: DaemonScope) -> SystemdUnitState {
     if !has_systemd() {
-        return UnitState::Unknown;
+        return SystemdUnitState::Unknown;
     }
     let show = ["show", "peermon", "--property=LoadState,ActiveState,Result"];
     let args: Vec<&str> = match realm {
         DaemonScope::System => show.to_vec(),
         DaemonScope::User => ["--user"].into_iter().chain(show).collect(),
     };
-    tool::capture_output("systemctl", &args, TIMEOUT).map_or(UnitState::Unknown, |output| parse_unit_state(&output))
+    tool::capture_output("systemctl", &args, SYSTEMD_COMMAND_TIMEOUT)
+        .map_or(SystemdUnitState::Unknown, |output| parse_unit_state(&output))
 }
 
-fn parse_unit_state(output: &str) -> UnitState {
+fn parse_unit_state(output: &str) -> SystemdUnitState {
     let value = |name: &str| output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
     match (value("LoadState"), value("ActiveState")) {
-        ("loaded", "failed") => UnitState::Failed(value("Result").to_owned()),
-        ("loaded", "active" | "activating" | "reloading") => UnitState::Running,
-        ("loaded", _) => UnitState::Stopped,
-        _ => UnitState::Unknown,
+        ("loaded", "failed") => SystemdUnitState::Failed(value("Result").to_owned()),
+        ("loaded", "active" | "activating" | "reloading") => SystemdUnitState::Running,
+        ("loaded", _) => SystemdUnitState::Stopped,
+        _ => SystemdUnitState::Unknown,
     }
 }
 
@@ -291,7 +295,7 @@ fn systemctl_command(realm: DaemonScope, args: &str) -> String {
 }
 
 /// The last error in a detached daemon's log file or, failing that, in the journal.
-fn last_error(input: &CheckInput) -> Option<String> {
+fn last_logged_error(input: &DoctorInput) -> Option<String> {
     let socket = |candidate: DaemonEndpoint| match candidate {
         DaemonEndpoint::Unix(path) => Some(path),
         DaemonEndpoint::Tcp(_) => None,
@@ -305,7 +309,7 @@ fn last_error(input: &CheckInput) -> Option<String> {
     from_file.or_else(|| {
         let args = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
         (has_systemd() && input.deployment.is_none())
-            .then(|| tool::capture_output("journalctl", &args, TIMEOUT))?
+            .then(|| tool::capture_output("journalctl", &args, SYSTEMD_COMMAND_TIMEOUT))?
             .and_then(|output| find_last_error(&output))
     })
 }
@@ -341,7 +345,7 @@ fn find_last_error(log: &str) -> Option<String> {
 }
 
 /// Checks who owns the loopback client port and the client sockets.
-pub(crate) fn check_client_port(input: &CheckInput) -> Finding {
+pub(crate) fn check_client_port(input: &DoctorInput) -> Finding {
     let port = input.client_port();
     let is_trusted = |uid: u32| {
         uid == 0
@@ -349,7 +353,8 @@ pub(crate) fn check_client_port(input: &CheckInput) -> Finding {
             || (input.running.is_ok() && uid == input.uid)
             || privileges::daemon_account().is_some_and(|account| account.uid == uid)
     };
-    let listener_uids = listeners::uids(SocketAddr::from((Ipv4Addr::LOCALHOST, port.get()))).unwrap_or_default();
+    let listener_uids =
+        listeners::listener_uids(SocketAddr::from((Ipv4Addr::LOCALHOST, port.get()))).unwrap_or_default();
     if let Some(untrusted_uid) = listener_uids.iter().copied().find(|uid| !is_trusted(*uid)) {
         let user = processes::user_name(untrusted_uid);
         return DoctorCheck::ClientPort.fail(
@@ -393,11 +398,11 @@ mod tests {
     fn parses_systemd_unit_state() {
         let parse =
             |load, active| parse_unit_state(&format!("Result=exit-code\nLoadState={load}\nActiveState={active}\n"));
-        assert_eq!(parse("loaded", "failed"), UnitState::Failed("exit-code".into()));
-        assert_eq!(parse("loaded", "inactive"), UnitState::Stopped);
-        assert_eq!(parse("loaded", "active"), UnitState::Running);
-        assert_eq!(parse("not-found", "inactive"), UnitState::Unknown);
-        assert_eq!(parse_unit_state(""), UnitState::Unknown);
+        assert_eq!(parse("loaded", "failed"), SystemdUnitState::Failed("exit-code".into()));
+        assert_eq!(parse("loaded", "inactive"), SystemdUnitState::Stopped);
+        assert_eq!(parse("loaded", "active"), SystemdUnitState::Running);
+        assert_eq!(parse("not-found", "inactive"), SystemdUnitState::Unknown);
+        assert_eq!(parse_unit_state(""), SystemdUnitState::Unknown);
     }
 
     #[test]

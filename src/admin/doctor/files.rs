@@ -6,14 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::check::DoctorCheck;
-use super::input::{CheckInput, FilePaths, RunningDaemon};
+use super::input::{DoctorInput, FilePaths, RunningDaemon};
 use super::timeout::with_timeout;
 use crate::cli::render::doctor::Finding;
 use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::valid_ips::ValidIpsError;
 use crate::config::values::Port;
-use crate::config::{AllowedFiles, FileSource, FileWarning, NotRegularFile};
+use crate::config::{AllowedFileTypes, FileSource, FileWarning, NotRegularFile};
 use crate::daemon::{self, FilesError, files_hint, settings_hint};
 use crate::model::NetworkList;
 use crate::os::fs::fuse;
@@ -33,7 +33,7 @@ pub(crate) struct ConfigFiles {
     /// A pipe or device that was skipped.
     pub skipped_path: Option<PathBuf>,
     /// Describes the blocked read, if reading timed out.
-    pub stall: Option<String>,
+    pub blocked_read_description: Option<String>,
 }
 
 /// The state of the key file.
@@ -48,13 +48,15 @@ pub(crate) enum KeyStatus {
 }
 
 /// Reads the files with a timeout.
-pub(crate) fn read(input: &CheckInput) -> ConfigFiles {
+pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
     let FilePaths { settings, seed_file, valid_ips, key } = &input.files;
     let paths = [settings, seed_file.path(), valid_ips.path(), key.path()];
-    let find_stall = |running: &RunningDaemon| paths.iter().find_map(|path| running.stalled_reads_under(path));
-    let stall = input.running.as_ref().ok().and_then(find_stall);
-    let (files, realm, uid) = (input.files.clone(), input.realm, input.uid);
-    let result = if stall.is_some() { None } else { with_timeout(move || read_all(&files, realm, uid)) };
+    let find_blocked_read =
+        |running: &RunningDaemon| paths.iter().find_map(|path| running.describe_blocked_reads_under(path));
+    let blocked_read_description = input.running.as_ref().ok().and_then(find_blocked_read);
+    let (files, realm, uid) = (input.files.clone(), input.daemon_scope, input.uid);
+    let result =
+        if blocked_read_description.is_some() { None } else { with_timeout(move || read_all(&files, realm, uid)) };
     result.unwrap_or_else(|| {
         let dir = seed_file.path().parent().unwrap_or(Path::new("/")).display();
         ConfigFiles {
@@ -62,41 +64,42 @@ pub(crate) fn read(input: &CheckInput) -> ConfigFiles {
             valid_ips: Ok(Default::default()),
             key: Ok(KeyStatus::Unreadable),
             skipped_path: None,
-            stall: stall.or_else(|| Some(format!("reading files in {dir} timed out"))),
+            blocked_read_description: blocked_read_description
+                .or_else(|| Some(format!("reading files in {dir} timed out"))),
         }
     })
 }
 
 fn read_all(files: &FilePaths, realm: DaemonScope, uid: u32) -> ConfigFiles {
     for path in [files.seed_file.path(), files.valid_ips.path(), files.key.path()] {
-        fuse::trial_read_if_fuse(path);
+        fuse::wait_until_readable_if_fuse(path);
     }
     let port = Port::GOSSIP;
     let key = match daemon::load_keyring(&files.key, daemon::trusted_owners(realm, uid)) {
         Ok(Some(keyring)) => Ok(KeyStatus::Keys(keyring.key_ids().len())),
         Ok(None) => Ok(KeyStatus::None),
-        Err(error) if is_expected_denial(&error, uid) => Ok(KeyStatus::Unreadable),
+        Err(error) if is_expected_permission_error(&error, uid) => Ok(KeyStatus::Unreadable),
         Err(error) => Err(error),
     };
     let FilePaths { seed_file, valid_ips, .. } = files;
     let mut skipped_path = None;
     let seeds_result =
-        read_if_regular(seed_file, &mut skipped_path, |source| daemon::load_seeds(seed_file, source, port));
+        read_if_regular_file(seed_file, &mut skipped_path, |source| daemon::load_seeds(seed_file, source, port));
     let valid_ips_result =
-        read_if_regular(valid_ips, &mut skipped_path, |source| daemon::load_valid_ips(valid_ips, source));
-    ConfigFiles { seeds: seeds_result, valid_ips: valid_ips_result, key, skipped_path, stall: None }
+        read_if_regular_file(valid_ips, &mut skipped_path, |source| daemon::load_valid_ips(valid_ips, source));
+    ConfigFiles { seeds: seeds_result, valid_ips: valid_ips_result, key, skipped_path, blocked_read_description: None }
 }
 
 /// Reads a regular file. A pipe or device is recorded in `skipped`, because reading it could block or consume the
 /// daemon's input.
-fn read_if_regular<T: Default>(
+fn read_if_regular_file<T: Default>(
     file: &FileSource,
     skipped: &mut Option<PathBuf>,
-    read: impl FnOnce(AllowedFiles) -> Result<T, FilesError>,
+    read: impl FnOnce(AllowedFileTypes) -> Result<T, FilesError>,
 ) -> Result<T, FilesError> {
     let path = file.path();
     // /dev/null explicitly means an empty list.
-    let source = if path == Path::new("/dev/null") { AllowedFiles::Any } else { AllowedFiles::RegularOnly };
+    let source = if path == Path::new("/dev/null") { AllowedFileTypes::Any } else { AllowedFileTypes::RegularOnly };
     let is_per_process = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
     let result = if is_per_process { None } else { Some(read(source)) };
     match result {
@@ -123,7 +126,7 @@ fn io_error(error: &FilesError) -> Option<&io::Error> {
 }
 
 /// Whether the error is an expected denial: only root and the daemon's user need access.
-fn is_expected_denial(error: &FilesError, uid: u32) -> bool {
+fn is_expected_permission_error(error: &FilesError, uid: u32) -> bool {
     let is_other_user = privileges::current_uid() != 0 && privileges::current_uid() != uid;
     is_other_user && io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
@@ -142,9 +145,9 @@ fn unreadable_by_daemon(path: &Path, is_key: bool, trusted: TrustedOwners) -> Op
         return None;
     }
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-    let blocking_dir =
+    let inaccessible_dir =
         path.ancestors().skip(1).find(|dir| fs::metadata(dir).is_ok_and(|dir| lacks_permission(&dir, 1)));
-    let fix = match blocking_dir {
+    let fix = match inaccessible_dir {
         Some(dir) => format!("chmod o+x {}", shell::quote_path(dir)),
         None if !lacks_permission(&file, 4) => return None,
         None if is_key => format!("chown {} {}", trusted.uid, shell::quote_path(path)),
@@ -154,11 +157,11 @@ fn unreadable_by_daemon(path: &Path, is_key: bool, trusted: TrustedOwners) -> Op
     Some((format!("{} cannot be read by {user}, the daemon's user", path.display()), fix))
 }
 
-pub(crate) fn check_files(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
     let reload = input.reload_command();
-    if let Some(stall) = &config_files.stall {
+    if let Some(blocked_read_description) = &config_files.blocked_read_description {
         return DoctorCheck::Files.fail(
-            format!("{stall}: a running daemon keeps its current configuration but cannot restart"),
+            format!("{blocked_read_description}: a running daemon keeps its current configuration but cannot restart"),
             "check that the file server responds (df; mount | grep nfs)",
         );
     }
@@ -175,12 +178,12 @@ pub(crate) fn check_files(input: &CheckInput, config_files: &ConfigFiles) -> Fin
     let errors =
         [config_files.seeds.as_ref().err(), config_files.valid_ips.as_ref().err(), config_files.key.as_ref().err()];
     if let Some(error) = errors.into_iter().flatten().next() {
-        return match is_expected_denial(error, input.uid) {
+        return match is_expected_permission_error(error, input.uid) {
             true => DoctorCheck::Files.skip(format!("{error}; run sudo peermon doctor to check it")),
             false => DoctorCheck::Files.fail(error.to_string(), files_hint(error)),
         };
     }
-    let trusted = daemon::trusted_owners(input.realm, input.uid);
+    let trusted = daemon::trusted_owners(input.daemon_scope, input.uid);
     let check_readable = |source: &FileSource, is_key| unreadable_by_daemon(source.path(), is_key, trusted);
     let FilePaths { seed_file, valid_ips, key, settings } = &input.files;
     let check_settings_readable = || unreadable_by_daemon(settings, false, trusted);
@@ -208,7 +211,7 @@ pub(crate) fn check_files(input: &CheckInput, config_files: &ConfigFiles) -> Fin
     if let Some(warning) = seed_warning.or(valid_ips_warning) {
         let fix = format!("fix line {} of {}, then {reload}", warning.line, shell::quote_path(&warning.file));
         let message =
-            if is_safe_to_quote(&warning.file, input) { warning.to_string() } else { redacted_warning(&warning) };
+            if may_show_file_contents(&warning.file, input) { warning.to_string() } else { redacted_warning(&warning) };
         return DoctorCheck::Files.warn(message, fix);
     }
     if let Some(warning) = input.client_settings.as_ref().ok().and_then(|warnings| warnings.first()) {
@@ -224,11 +227,11 @@ pub(crate) fn check_files(input: &CheckInput, config_files: &ConfigFiles) -> Fin
 
 /// Whether a line's text is safe to print. A compromised daemon could name any file to make root disclose it, so root
 /// quotes only files named by its own daemon or settings.
-fn is_safe_to_quote(path: &Path, input: &CheckInput) -> bool {
+fn may_show_file_contents(path: &Path, input: &DoctorInput) -> bool {
     let known = [input.configured_files.seed_file.path(), input.configured_files.valid_ips.path()];
     let is_root_owned = |dir: &Path| fs::symlink_metadata(dir).is_ok_and(|dir| dir.is_dir() && dir.uid() == 0);
     privileges::current_uid() != 0
-        || input.is_own_daemon()
+        || input.is_current_users_daemon()
         || known.contains(&path) && path.parent().is_some_and(is_root_owned)
 }
 
@@ -240,7 +243,7 @@ fn redacted_warning(warning: &FileWarning) -> String {
     )
 }
 
-fn summary(input: &CheckInput, config_files: &ConfigFiles) -> String {
+fn summary(input: &DoctorInput, config_files: &ConfigFiles) -> String {
     let seeds = match &config_files.seeds {
         Ok((Some(seeds), _)) if seeds.len() == 1 => "1 seed host".to_owned(),
         Ok((Some(seeds), _)) => format!("{} seed hosts", seeds.len()),
@@ -288,7 +291,7 @@ fn writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
     None
 }
 
-pub(crate) fn check_key(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
     let key_path = shell::quote_path(input.files.key.path());
     let keygen_fix =
         || format!("peermon keygen {key_path}; copy that file to every host; then {} on each", input.reload_command());
@@ -303,7 +306,7 @@ pub(crate) fn check_key(input: &CheckInput, config_files: &ConfigFiles) -> Findi
         (Ok(running), _) if running.status.keyed => {
             DoctorCheck::Key.ok("traffic is encrypted and authenticated with a cluster key")
         }
-        (_, Ok(KeyStatus::Unreadable)) if config_files.stall.is_some() => {
+        (_, Ok(KeyStatus::Unreadable)) if config_files.blocked_read_description.is_some() => {
             DoctorCheck::Key.skip("cannot read the key file (see files)")
         }
         (Ok(running), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.warn(
@@ -363,13 +366,13 @@ mod tests {
     }
 
     #[test]
-    fn skips_pipes_and_devices() {
+    fn config_file_check_skips_pipes_and_devices() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("machines.txt");
         let is_skipped = |path: &Path| {
             let (mut skipped, source) = (None, FileSource::Default(path.to_owned()));
             let read = |text| daemon::load_seeds(&source, text, Port::GOSSIP);
-            read_if_regular(&source, &mut skipped, read).unwrap();
+            read_if_regular_file(&source, &mut skipped, read).unwrap();
             skipped.is_some()
         };
         assert!(!is_skipped(&file));

@@ -8,10 +8,10 @@ use crate::config::paths::DaemonScope;
 use crate::os::process::{privileges, tool};
 
 /// Timeout for firewall tools.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const FIREWALL_COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The default and legacy iptables front ends.
-const IPTABLES: [&str; 2] = ["iptables", "iptables-legacy"];
+const IPTABLES_PROGRAMS: [&str; 2] = ["iptables", "iptables-legacy"];
 
 /// The command that opens `port` and `port + 1`.
 pub(crate) fn open_ports_command(port: u16, realm: DaemonScope) -> String {
@@ -20,18 +20,19 @@ pub(crate) fn open_ports_command(port: u16, realm: DaemonScope) -> String {
         return format!("ufw allow {port}:{second_port}/udp");
     }
     if Path::new("/usr/bin/firewall-cmd").exists()
-        && tool::capture_output("firewall-cmd", &["--state"], TIMEOUT).is_some()
+        && tool::capture_output("firewall-cmd", &["--state"], FIREWALL_COMMAND_TIMEOUT).is_some()
     {
         return format!("firewall-cmd --permanent --add-port={port}-{second_port}/udp && firewall-cmd --reload");
     }
     let accept = format!("udp dport {port}-{second_port} accept");
-    let rules = tool::capture_output("nft", &["list", "ruleset"], TIMEOUT);
+    let rules = tool::capture_output("nft", &["list", "ruleset"], FIREWALL_COMMAND_TIMEOUT);
     if let Some(chain) = rules.as_deref().and_then(blocking_chain) {
         return format!("nft insert rule {chain} {accept}");
     }
     // nft does not list legacy iptables rules. Only root can list either kind.
-    let iptables = IPTABLES.iter().filter(|_| privileges::current_uid() == 0);
-    let iptables = iptables.filter_map(|program| Some((program, tool::capture_output(program, &["-S"], TIMEOUT)?)));
+    let iptables = IPTABLES_PROGRAMS.iter().filter(|_| privileges::current_uid() == 0);
+    let iptables = iptables
+        .filter_map(|program| Some((program, tool::capture_output(program, &["-S"], FIREWALL_COMMAND_TIMEOUT)?)));
     let mut has_listed_rules = rules.is_some();
     for (program, output) in iptables {
         if iptables_blocks_input(&output) {
@@ -57,20 +58,20 @@ pub(crate) fn open_ports_command(port: u16, realm: DaemonScope) -> String {
 
 /// An nftables or iptables chain.
 #[derive(Debug, Default)]
-struct Chain<'a> {
+struct FirewallChain<'a> {
     /// `FAMILY NAME`, for nftables only.
     table: &'a str,
     name: &'a str,
     /// Attached to the input hook.
     is_input_hook: bool,
     /// Has a drop or reject rule or policy.
-    drops: bool,
+    drops_packets: bool,
     /// Targets of its jump and goto rules.
     jumps: Vec<&'a str>,
 }
 
 /// The first input chain that drops packets, directly or through a jump.
-fn find_blocking_input<'a, 'b>(chains: &'b [Chain<'a>]) -> Option<&'b Chain<'a>> {
+fn find_chain_blocking_input<'a, 'b>(chains: &'b [FirewallChain<'a>]) -> Option<&'b FirewallChain<'a>> {
     chains.iter().filter(|chain| chain.is_input_hook).find(|entry_chain| {
         let mut reachable = vec![*entry_chain];
         let mut next = 0;
@@ -82,61 +83,61 @@ fn find_blocking_input<'a, 'b>(chains: &'b [Chain<'a>]) -> Option<&'b Chain<'a>>
             reachable.extend(targets);
             next += 1;
         }
-        reachable.iter().any(|chain| chain.drops)
+        reachable.iter().any(|chain| chain.drops_packets)
     })
 }
 
 /// `FAMILY TABLE CHAIN` of the first blocking input chain in the output of `nft list ruleset`.
 fn blocking_chain(rules: &str) -> Option<String> {
     let mut table = "";
-    let mut chains: Vec<Chain<'_>> = Vec::new();
+    let mut chains: Vec<FirewallChain<'_>> = Vec::new();
     for line in rules.lines().map(str::trim) {
         if let Some(name) = line.strip_prefix("table ") {
             table = name.trim_end_matches(['{', ' ']);
         } else if let Some(name) = line.strip_prefix("chain ") {
-            chains.push(Chain { table, name: name.trim_end_matches(['{', ' ']), ..Chain::default() });
+            chains.push(FirewallChain { table, name: name.trim_end_matches(['{', ' ']), ..FirewallChain::default() });
         } else if ["set ", "map ", "flowtable "].iter().any(|kind| line.starts_with(kind)) {
             // Not a chain: collect its lines in an unreachable placeholder.
-            chains.push(Chain { table, ..Chain::default() });
+            chains.push(FirewallChain { table, ..FirewallChain::default() });
         } else if let Some(chain) = chains.last_mut() {
             chain.is_input_hook |= line.contains("hook input") && line.contains("type filter");
             let unquoted = line.split('"').step_by(2);
             let tokens: Vec<&str> = unquoted.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
             // TCP-only rules, such as fail2ban's, do not affect gossip.
             let is_tcp_only = tokens.contains(&"tcp") && !tokens.contains(&"udp");
-            chain.drops |= !is_tcp_only && tokens.iter().any(|token| matches!(*token, "drop" | "reject"));
+            chain.drops_packets |= !is_tcp_only && tokens.iter().any(|token| matches!(*token, "drop" | "reject"));
             let jumps = tokens.windows(2).filter(|pair| !is_tcp_only && matches!(pair[0], "jump" | "goto"));
             chain.jumps.extend(jumps.map(|pair| pair[1]));
         }
     }
-    find_blocking_input(&chains).map(|chain| format!("{} {}", chain.table, chain.name))
+    find_chain_blocking_input(&chains).map(|chain| format!("{} {}", chain.table, chain.name))
 }
 
 /// Whether the output of `iptables -S` drops or rejects incoming packets.
 fn iptables_blocks_input(rules: &str) -> bool {
-    let mut chains: Vec<Chain<'_>> = Vec::new();
+    let mut chains: Vec<FirewallChain<'_>> = Vec::new();
     for line in rules.lines() {
         let tokens: Vec<&str> = line.split(' ').collect();
         match tokens[..] {
             ["-P", name, policy, ..] => {
-                chains.push(Chain {
+                chains.push(FirewallChain {
                     name,
                     is_input_hook: name == "INPUT",
-                    drops: policy == "DROP",
-                    ..Chain::default()
+                    drops_packets: policy == "DROP",
+                    ..FirewallChain::default()
                 });
             }
-            ["-N", name] => chains.push(Chain { name, ..Chain::default() }),
+            ["-N", name] => chains.push(FirewallChain { name, ..FirewallChain::default() }),
             ["-A", name, ..] if !line.contains(" -p tcp ") => {
                 let jumps = tokens.windows(2).filter(|pair| matches!(pair[0], "-j" | "-g")).map(|pair| pair[1]);
                 let Some(chain) = chains.iter_mut().find(|chain| chain.name == name) else { continue };
                 chain.jumps.extend(jumps);
-                chain.drops |= ["DROP", "REJECT"].iter().any(|target| chain.jumps.contains(target));
+                chain.drops_packets |= ["DROP", "REJECT"].iter().any(|target| chain.jumps.contains(target));
             }
             _ => {}
         }
     }
-    find_blocking_input(&chains).is_some()
+    find_chain_blocking_input(&chains).is_some()
 }
 
 #[cfg(test)]
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_blocking_nft_chain() {
+    fn nftables_chain_that_blocks_input_is_found() {
         let open = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy accept;\n\t}\n}\n";
         assert_eq!(blocking_chain(open), None);
         assert_eq!(blocking_chain(""), None);
@@ -204,7 +205,7 @@ table ip filter {
 ";
 
     #[test]
-    fn ignores_docker_forward_rules() {
+    fn firewall_check_ignores_docker_forward_rules() {
         assert_eq!(blocking_chain(DOCKER), None);
         let rule = "\t\ttcp dport 22";
         let strict = DOCKER.replace(rule, &format!("\t\tudp dport 1-65535 drop\n{rule}"));

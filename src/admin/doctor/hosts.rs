@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 
 use super::check::DoctorCheck;
-use super::input::{CheckInput, RunningDaemon};
-use super::{NO_DAEMON, OLD_DAEMON, OLDER_VERSION};
+use super::input::{DoctorInput, RunningDaemon};
+use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON};
 use crate::cli::render::doctor::Finding;
-use crate::cluster::session::Reject;
+use crate::cluster::session::RejectReason;
 use crate::model::{HostName, HostState, HostView, IntervalInUse, PeerFinding, Reachability, RejectCount};
 
 /// Items listed in a message; the rest are only counted.
-const LISTED_MAX: usize = 3;
+const LISTED_ITEMS_MAX: usize = 3;
 
 /// For this long after a restart, peers may still address the previous incarnation.
 const RESTART_GRACE_SECONDS: u64 = 10;
 
-pub(crate) fn check_duplicates(input: &CheckInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Duplicates.skip(NO_DAEMON) };
+pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Duplicates.skip(NO_DAEMON_MESSAGE) };
     match peer_addressing_duplicate(running).filter(|_| !running.status.twin) {
         Some(peer) => DoctorCheck::Duplicates.fail(
             format!(
@@ -24,21 +24,21 @@ pub(crate) fn check_duplicates(input: &CheckInput) -> Finding {
                  duplicate address",
                 running.status.address
             ),
-            CLONE_FIX,
+            CLONED_MACHINE_FIX,
         ),
-        None => evaluate_duplicates(running.status.twin, &running.table.hosts),
+        None => evaluate_duplicate_hosts(running.status.twin, &running.table.hosts),
     }
 }
 
 /// The fix for a cloned machine. Many DHCP servers assign leases by machine ID.
-const CLONE_FIX: &str =
+const CLONED_MACHINE_FIX: &str =
     "on the clone: rm /etc/machine-id && systemd-machine-id-setup; assign a unique address and name; reboot";
 
 /// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
 /// this host's address.
 pub(crate) fn peer_addressing_duplicate(running: &RunningDaemon) -> Option<&HostName> {
     let peers = &running.checkup.as_ref()?.peers;
-    let before = decryption_failures(&running.rejects_before).map_or(0, |reject| reject.count);
+    let before = decryption_failures(&running.rejects_before_probe).map_or(0, |reject| reject.count);
     let after = decryption_failures(&running.status.rejects).filter(|reject| reject.count > before)?;
     let is_past_grace_period = running.status.up_seconds >= RESTART_GRACE_SECONDS;
     let is_rejected_peer =
@@ -47,7 +47,7 @@ pub(crate) fn peer_addressing_duplicate(running: &RunningDaemon) -> Option<&Host
 }
 
 fn decryption_failures(rejects: &[RejectCount]) -> Option<&RejectCount> {
-    rejects.iter().find(|reject| reject.reason == Reject::DoesNotOpen.as_str())
+    rejects.iter().find(|reject| reject.reason == RejectReason::DoesNotOpen.as_str())
 }
 
 fn is_alive(host: &HostView) -> bool {
@@ -58,12 +58,12 @@ fn is_alive(host: &HostView) -> bool {
 }
 
 /// Detects clones by a shared address or name. A clone with its own address and name is harmless.
-fn evaluate_duplicates(has_duplicate: bool, hosts: &[HostView]) -> Finding {
+fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding {
     let live_hosts: Vec<&HostView> = hosts.iter().filter(|host| is_alive(host)).collect();
     if has_duplicate {
         return DoctorCheck::Duplicates.fail(
             "another daemon uses this host's address and port: a cloned machine or a duplicate address",
-            CLONE_FIX,
+            CLONED_MACHINE_FIX,
         );
     }
     let mut by_name: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
@@ -111,15 +111,15 @@ fn format_endpoint(host: &HostView) -> String {
 
 /// Lists the first few items and counts the rest.
 fn abbreviated_list(items: &[String]) -> String {
-    let shown = items.iter().take(LISTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-    match items.len().saturating_sub(LISTED_MAX) {
+    let shown = items.iter().take(LISTED_ITEMS_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+    match items.len().saturating_sub(LISTED_ITEMS_MAX) {
         0 => shown,
         remaining => format!("{shown} and {remaining} more"),
     }
 }
 
-pub(crate) fn check_mixed_versions(input: &CheckInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::MixedVersions.skip(NO_DAEMON) };
+pub(crate) fn check_mixed_versions(input: &DoctorInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::MixedVersions.skip(NO_DAEMON_MESSAGE) };
     let own_version = env!("CARGO_PKG_VERSION");
     if &*running.status.software != own_version {
         return DoctorCheck::MixedVersions.warn(
@@ -127,18 +127,18 @@ pub(crate) fn check_mixed_versions(input: &CheckInput) -> Finding {
             input.restart_command(),
         );
     }
-    if let Some(finding) = check_older_sender(&running.status.rejects, &running.table.hosts) {
+    if let Some(finding) = check_traffic_from_old_version(&running.status.rejects, &running.table.hosts) {
         return finding;
     }
     match &running.checkup {
         Some(checkup) => evaluate_versions_and_intervals(&running.table.hosts, &checkup.intervals),
-        None => DoctorCheck::MixedVersions.skip(OLD_DAEMON),
+        None => DoctorCheck::MixedVersions.skip(OLD_DAEMON_MESSAGE),
     }
 }
 
 /// Warns about incompatible traffic. The counter never resets, so the warning ends once the last sender has joined.
-fn check_older_sender(rejects: &[RejectCount], hosts: &[HostView]) -> Option<Finding> {
-    let reject = rejects.iter().find(|reject| reject.reason == OLDER_VERSION)?;
+fn check_traffic_from_old_version(rejects: &[RejectCount], hosts: &[HostView]) -> Option<Finding> {
+    let reject = rejects.iter().find(|reject| reject.reason == OLDER_VERSION_REJECT_REASON)?;
     let sender = reject.last_sender?;
     if hosts.iter().any(|host| is_alive(host) && (host.address == sender || host.addresses.contains(&sender))) {
         return None;
@@ -235,13 +235,13 @@ mod tests {
 
     #[track_caller]
     fn assert_duplicates_finding(hosts: &[HostView], verdict: CheckVerdict, expected_text: &str) {
-        let finding = evaluate_duplicates(false, hosts);
+        let finding = evaluate_duplicate_hosts(false, hosts);
         assert_eq!(finding.verdict, verdict, "{finding:?}");
         assert!(finding.message.contains(expected_text), "{finding:?}");
     }
 
     #[test]
-    fn distinguishes_duplicate_names_from_duplicate_addresses() {
+    fn duplicate_names_and_addresses_give_different_findings() {
         assert_duplicates_finding(&[host(1, "a"), host(2, "b")], CheckVerdict::Ok, "2 hosts");
         assert_duplicates_finding(&[host(1, "a")], CheckVerdict::Ok, "the only host");
         assert_duplicates_finding(
@@ -259,20 +259,23 @@ mod tests {
         assert_duplicates_finding(&[host(1, "a"), other], CheckVerdict::Warn, "one machine appears 2 times");
         let dead = HostView { state: HostState::Dead, ..host(2, "a") };
         assert_duplicates_finding(&[host(1, "a"), dead], CheckVerdict::Ok, "the only host");
-        assert_eq!(evaluate_duplicates(true, &[host(1, "a")]).verdict, CheckVerdict::Fail);
+        assert_eq!(evaluate_duplicate_hosts(true, &[host(1, "a")]).verdict, CheckVerdict::Fail);
     }
 
     #[test]
-    fn older_peermon_is_reported_until_it_joins() {
-        let rejects =
-            [RejectCount { reason: OLDER_VERSION.into(), count: 4, last_sender: Some([192, 0, 2, 2].into()) }];
-        let finding = check_older_sender(&rejects, &[host(1, "a")]).unwrap();
+    fn old_version_warning_ends_when_sender_joins() {
+        let rejects = [RejectCount {
+            reason: OLDER_VERSION_REJECT_REASON.into(),
+            count: 4,
+            last_sender: Some([192, 0, 2, 2].into()),
+        }];
+        let finding = check_traffic_from_old_version(&rejects, &[host(1, "a")]).unwrap();
         assert!(finding.message.contains("older peermon (last from 192.0.2.2)"), "{finding:?}");
-        assert_eq!(check_older_sender(&rejects, &[host(1, "a"), host(2, "b")]), None);
+        assert_eq!(check_traffic_from_old_version(&rejects, &[host(1, "a"), host(2, "b")]), None);
     }
 
     #[test]
-    fn abbreviates_long_duplicate_lists() {
+    fn long_lists_of_duplicate_hosts_are_abbreviated() {
         let hosts: Vec<HostView> = (1..=9).map(|number| host(number, "a")).collect();
         assert_duplicates_finding(
             &hosts,
@@ -282,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_mixed_versions_and_intervals_with_example_host() {
+    fn mixed_version_or_interval_warning_names_a_host() {
         let interval = |hundredths, hosts| IntervalInUse { hundredths, hosts, example: "c".parse().unwrap() };
         let hosts = [host(1, "a"), host(2, "b"), HostView { software: "1.9".into(), ..host(3, "c") }];
         let finding = evaluate_versions_and_intervals(&hosts, &[interval(2_000, 3)]);

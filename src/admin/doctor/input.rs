@@ -12,7 +12,7 @@ use crate::cli::render::units;
 use crate::cli::settings::default_daemon;
 use crate::client::{Client, ClientError, DaemonEndpoint, DaemonSelector, HostTable, Port};
 use crate::cluster::gossip::CONNECTIVITY_TEST_COOLDOWN;
-use crate::config::client::{ClientLayer, VariableError, read_files};
+use crate::config::client::{DaemonSelectionLayer, EnvVariableError, read_files};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::SettingsFileError;
 use crate::config::paths::{DaemonPaths, DaemonScope};
@@ -36,14 +36,14 @@ const ASK_OWNER_FIX: &str = "ask the daemon's owner to restart it";
 
 /// The state that all checks share.
 #[derive(Debug)]
-pub(crate) struct CheckInput {
+pub(crate) struct DoctorInput {
     pub environment: Environment,
     /// The daemon that the user selected.
     pub selected_daemon: DaemonSelector,
     pub running: Result<RunningDaemon, ClientError>,
     /// The daemon's settings, or those that it would start with.
     pub settings: Result<DaemonSettings, DaemonSettingsError>,
-    pub realm: DaemonScope,
+    pub daemon_scope: DaemonScope,
     /// The deployment's directory, if `peermon net up` manages the daemon.
     pub deployment: Option<PathBuf>,
     /// The user that the daemon runs as, or would run as.
@@ -62,7 +62,7 @@ pub(crate) struct RunningDaemon {
     /// Its status after the probe.
     pub status: DaemonStatus,
     /// Its reject counters before the probe.
-    pub rejects_before: Vec<RejectCount>,
+    pub rejects_before_probe: Vec<RejectCount>,
     pub table: HostTable,
     /// `None` if the daemon is too old to support checkups.
     pub checkup: Option<Checkup>,
@@ -78,11 +78,11 @@ fn read_settings(
     running: Option<&RunningDaemon>,
 ) -> Result<DaemonSettings, DaemonSettingsError> {
     let path =
-        DaemonPaths::for_scope(source.realm, &source.environment).map(|paths| paths.settings).unwrap_or_default();
-    let is_stalled = running.is_some_and(|running| running.stalled_reads_under(&path).is_some());
+        DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
+    let is_stalled = running.is_some_and(|running| running.describe_blocked_reads_under(&path).is_some());
     let (thread_source, settings_path) = (source.clone(), path.clone());
     let read = move || {
-        fuse::trial_read_if_fuse(&settings_path);
+        fuse::wait_until_readable_if_fuse(&settings_path);
         thread_source.read()
     };
     let result = if is_stalled { None } else { with_timeout(read) };
@@ -94,7 +94,7 @@ fn read_settings(
 
 impl RunningDaemon {
     /// Describes the daemon's blocked reads at or below `path`, if any.
-    pub fn stalled_reads_under(&self, path: &Path) -> Option<String> {
+    pub fn describe_blocked_reads_under(&self, path: &Path) -> Option<String> {
         let is_under_path = |stall: &&BlockedOperation| {
             stall.what.strip_prefix("reading ").is_some_and(|stalled_path| Path::new(stalled_path).starts_with(path))
         };
@@ -115,13 +115,13 @@ pub(crate) struct FilePaths {
     pub key: FileSource,
 }
 
-impl CheckInput {
+impl DoctorInput {
     /// Queries the daemon, which starts its connectivity probe, and locates its files.
     pub fn collect(
-        target: ClientLayer,
+        target: DaemonSelectionLayer,
         private: bool,
         console: &Console,
-    ) -> Result<(Self, Option<Client>), VariableError> {
+    ) -> Result<(Self, Option<Client>), EnvVariableError> {
         let environment = Environment::of_process();
         let (client_files, client_settings) = match read_files(&environment) {
             Ok((files, warnings)) => (files, Ok(warnings)),
@@ -141,27 +141,31 @@ impl CheckInput {
             None => {
                 running.is_err()
                     && directory.join("peermon").exists()
-                    && targets_deployment(&selected_daemon, &environment)
+                    && targets_deployed_daemon(&selected_daemon, &environment)
             }
         });
-        let realm = match (checkup, &running) {
+        let daemon_scope = match (checkup, &running) {
             _ if deployment.is_some() => DaemonScope::User,
             (Some(checkup), _) if checkup.private => DaemonScope::User,
             (Some(_), _) => DaemonScope::System,
-            (None, Ok(running)) => realm_of(&running.endpoint),
-            (None, Err(_)) => fallback_realm(private, &selected_daemon, &environment),
+            (None, Ok(running)) => daemon_scope_of(&running.endpoint),
+            (None, Err(_)) => fallback_daemon_scope(private, &selected_daemon, &environment),
         };
         let uid = trusted.and_then(|running| processes::uid_of(running.status.pid));
-        let default_uid = || match realm {
+        let default_uid = || match daemon_scope {
             DaemonScope::System => privileges::daemon_account().map_or(0, |account| account.uid),
             DaemonScope::User => privileges::current_uid(),
         };
         let config_dir = deployment.clone().or_else(|| environment.config_folder.clone());
         let environment = Environment { config_folder: config_dir, ..environment };
-        let source = DaemonConfigSources { flags: FileSettings::default(), realm, environment: environment.clone() };
+        let source = DaemonConfigSources {
+            flags: FileSettings::default(),
+            scope: daemon_scope,
+            environment: environment.clone(),
+        };
         let settings = read_settings(&source, running.as_ref().ok());
-        let files = FilePaths::find(checkup, settings.as_ref().ok(), realm, &environment);
-        let configured_files = FilePaths::find(None, settings.as_ref().ok(), realm, &environment);
+        let files = FilePaths::find(checkup, settings.as_ref().ok(), daemon_scope, &environment);
+        let configured_files = FilePaths::find(None, settings.as_ref().ok(), daemon_scope, &environment);
         let uid = uid.unwrap_or_else(default_uid);
         Ok((
             Self {
@@ -169,7 +173,7 @@ impl CheckInput {
                 selected_daemon,
                 running,
                 settings,
-                realm,
+                daemon_scope,
                 deployment,
                 uid,
                 files,
@@ -211,7 +215,7 @@ impl CheckInput {
 
     /// Whether socket ownership proves that the daemon is this user's. A TCP port proves nothing, because root binds it
     /// before dropping privileges.
-    pub fn is_own_daemon(&self) -> bool {
+    pub fn is_current_users_daemon(&self) -> bool {
         match self.running.as_ref().map(|running| &running.endpoint) {
             Ok(DaemonEndpoint::Unix(socket)) => {
                 privileges::is_owned_by_current_user(socket)
@@ -240,7 +244,7 @@ impl CheckInput {
     }
 
     /// Whether the requested client port differs from the configured one, so that the settings describe another daemon.
-    pub fn is_other_network(&self) -> bool {
+    pub fn targets_unconfigured_port(&self) -> bool {
         match (&self.selected_daemon, &self.settings) {
             (DaemonSelector::OfPort(port), Ok(settings)) => *port != settings.client_port,
             (DaemonSelector::At(_), Ok(_)) | (DaemonSelector::OfPort(_) | DaemonSelector::At(_), Err(_)) => false,
@@ -250,7 +254,7 @@ impl CheckInput {
     /// The command that runs these checks on another host of the network.
     pub fn remote_doctor_command(&self) -> String {
         // A private installation is rarely in the PATH of a non-interactive login.
-        let current_exe = || std::env::current_exe().ok().filter(|_| self.realm == DaemonScope::User);
+        let current_exe = || std::env::current_exe().ok().filter(|_| self.daemon_scope == DaemonScope::User);
         let executable = self.deployment.as_ref().map(|directory| directory.join("bin/peermon")).or_else(current_exe);
         // Quoted twice, for the local and the remote shell.
         let executable =
@@ -264,8 +268,8 @@ impl CheckInput {
 
     /// The command that reloads the daemon.
     pub fn reload_command(&self) -> String {
-        match (self.realm, &self.running) {
-            (DaemonScope::System, _) if is_service() => services::service_command("reload", "peermon"),
+        match (self.daemon_scope, &self.running) {
+            (DaemonScope::System, _) if is_system_service_installed() => services::service_command("reload", "peermon"),
             (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => ASK_OWNER_FIX.to_owned(),
             (DaemonScope::System | DaemonScope::User, Ok(running)) => format!("kill -HUP {}", running.status.pid),
             (DaemonScope::System | DaemonScope::User, Err(_)) => "start the daemon".to_owned(),
@@ -274,8 +278,10 @@ impl CheckInput {
 
     /// The command that restarts the daemon.
     pub fn restart_command(&self) -> String {
-        match (self.realm, &self.running) {
-            (DaemonScope::System, _) if is_service() => services::service_command("restart", "peermon"),
+        match (self.daemon_scope, &self.running) {
+            (DaemonScope::System, _) if is_system_service_installed() => {
+                services::service_command("restart", "peermon")
+            }
             (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => ASK_OWNER_FIX.to_owned(),
             (DaemonScope::System | DaemonScope::User, Ok(running)) => {
                 format!("kill {} and start the daemon again", running.status.pid)
@@ -293,14 +299,14 @@ pub(crate) fn has_systemd() -> bool {
 }
 
 /// Whether peermon is installed as a system service.
-fn is_service() -> bool {
-    const SERVICES: [&str; 4] = [
+fn is_system_service_installed() -> bool {
+    const SERVICE_FILE_PATHS: [&str; 4] = [
         "/usr/lib/systemd/system/peermon.service",
         "/etc/systemd/system/peermon.service",
         "/usr/local/lib/systemd/system/peermon.service",
         "/etc/init.d/peermon",
     ];
-    SERVICES.iter().any(|file| Path::new(file).exists())
+    SERVICE_FILE_PATHS.iter().any(|file| Path::new(file).exists())
 }
 
 fn query_daemon(
@@ -317,9 +323,9 @@ fn query_daemon(
         Err(error) => return Err(error),
     };
     let is_probe_stale = checkup.as_ref().is_some_and(|checkup| probe_age(checkup) > clock::now().since(requested_at));
-    let rejects_before = status.rejects.clone();
+    let rejects_before_probe = status.rejects.clone();
     let (endpoint, is_trusted) = (client.daemon().clone(), client.is_trusted());
-    Ok((RunningDaemon { endpoint, status, rejects_before, table, checkup, is_trusted, is_probe_stale }, client))
+    Ok((RunningDaemon { endpoint, status, rejects_before_probe, table, checkup, is_trusted, is_probe_stale }, client))
 }
 
 /// The age of the probe at the time of the reply.
@@ -327,7 +333,7 @@ fn probe_age(checkup: &Checkup) -> Duration {
     Duration::from_millis(checkup.examined_hundredths.saturating_mul(10))
 }
 
-fn realm_of(endpoint: &DaemonEndpoint) -> DaemonScope {
+fn daemon_scope_of(endpoint: &DaemonEndpoint) -> DaemonScope {
     match endpoint {
         DaemonEndpoint::Unix(path) if !path.starts_with("/run/peermon") => DaemonScope::User,
         DaemonEndpoint::Unix(_) | DaemonEndpoint::Tcp(_) => DaemonScope::System,
@@ -335,30 +341,30 @@ fn realm_of(endpoint: &DaemonEndpoint) -> DaemonScope {
 }
 
 /// Whether `selected_daemon`, which does not answer, is the deployed daemon, or no other daemon is configured for it.
-fn targets_deployment(selected_daemon: &DaemonSelector, environment: &Environment) -> bool {
+fn targets_deployed_daemon(selected_daemon: &DaemonSelector, environment: &Environment) -> bool {
     let DaemonSelector::OfPort(port) = selected_daemon else { return false };
     match deployment::client_port(environment) {
         Some(deployed_port) if deployed_port == *port => true,
-        _ if has_private_key(environment) => false,
+        _ if has_user_scope_key(environment) => false,
         // `net down` removes the record of the port.
         None if *port != Port::CLIENT => true,
         Some(_) | None => !environment.system_config_folder().exists(),
     }
 }
 
-fn has_private_key(environment: &Environment) -> bool {
+fn has_user_scope_key(environment: &Environment) -> bool {
     DaemonPaths::for_scope(DaemonScope::User, environment).is_some_and(|paths| paths.key.exists())
 }
 
 /// The realm to check if no daemon answers: the system's, unless a private one is selected or the only one configured.
-fn fallback_realm(private: bool, selected_daemon: &DaemonSelector, environment: &Environment) -> DaemonScope {
-    let has_config_dir = |realm| {
-        let paths = DaemonPaths::for_scope(realm, environment);
+fn fallback_daemon_scope(private: bool, selected_daemon: &DaemonSelector, environment: &Environment) -> DaemonScope {
+    let has_config_dir = |daemon_scope| {
+        let paths = DaemonPaths::for_scope(daemon_scope, environment);
         paths.is_some_and(|paths| paths.settings.parent().is_some_and(Path::exists))
     };
     let only_private =
         privileges::current_uid() != 0 && !has_config_dir(DaemonScope::System) && has_config_dir(DaemonScope::User);
-    let is_selected = || *selected_daemon != DaemonSelector::default() && has_private_key(environment);
+    let is_selected = || *selected_daemon != DaemonSelector::default() && has_user_scope_key(environment);
     if private || only_private || is_selected() { DaemonScope::User } else { DaemonScope::System }
 }
 
@@ -367,14 +373,14 @@ impl FilePaths {
     fn find(
         checkup: Option<&Checkup>,
         settings: Option<&DaemonSettings>,
-        realm: DaemonScope,
+        daemon_scope: DaemonScope,
         environment: &Environment,
     ) -> Self {
         let path = |file: &FileInUse| PathBuf::from(OsStr::from_bytes(&file.path));
         let source = |file: &FileInUse| {
             if file.named { FileSource::Explicit(path(file)) } else { FileSource::Default(path(file)) }
         };
-        let paths = DaemonPaths::for_scope(realm, environment);
+        let paths = DaemonPaths::for_scope(daemon_scope, environment);
         let default_settings = paths.as_ref().map(|paths| paths.settings.clone()).unwrap_or_default();
         match (checkup, settings) {
             (Some(checkup), _) => Self {

@@ -6,10 +6,10 @@ use crate::cli::render::doctor::{CheckVerdict, Finding};
 
 /// The additional finding of a musl build.
 pub(crate) fn check_libc() -> Option<Finding> {
-    cfg!(target_env = "musl").then(|| evaluate_musl(Path::new("/proc/driver/nvidia/version").exists()))
+    cfg!(target_env = "musl").then(|| evaluate_musl_build(Path::new("/proc/driver/nvidia/version").exists()))
 }
 
-fn evaluate_musl(has_nvidia: bool) -> Finding {
+fn evaluate_musl_build(has_nvidia: bool) -> Finding {
     let check = "c-library";
     if has_nvidia {
         return Finding {
@@ -29,8 +29,8 @@ mod tests {
 
     #[test]
     fn musl_build_warns_only_with_nvidia_driver() {
-        assert_eq!(evaluate_musl(false).verdict, CheckVerdict::Ok);
-        let finding = evaluate_musl(true);
+        assert_eq!(evaluate_musl_build(false).verdict, CheckVerdict::Ok);
+        let finding = evaluate_musl_build(true);
         assert!(finding.verdict == CheckVerdict::Warn && finding.fix.is_some(), "{finding:?}");
         assert_eq!(check_libc().is_some(), cfg!(target_env = "musl"));
     }

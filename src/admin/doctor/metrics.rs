@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use nix::libc;
 
-use super::NO_DAEMON;
+use super::NO_DAEMON_MESSAGE;
 use super::address;
 use super::check::DoctorCheck;
 use super::files::ConfigFiles;
-use super::input::{CheckInput, RunningDaemon, has_systemd};
+use super::input::{DoctorInput, RunningDaemon, has_systemd};
 use super::timeout::with_timeout;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
@@ -29,34 +29,35 @@ use crate::os::net::udp::{self, UdpCounters};
 use crate::os::process::processes::Process;
 use crate::os::process::{privileges, processes};
 use crate::os::{services, shell};
-use crate::sensors::{self, Slice};
+use crate::sensors::{self, SystemdSlice};
 
 /// One loss in this many datagrams is tolerated, because gossip repairs losses.
-const LOSS_RATIO: u64 = 1_000;
+const DATAGRAMS_PER_TOLERATED_LOSS: u64 = 1_000;
 
 /// Fewer losses do not give a meaningful rate.
-const LOSSES_MIN: u64 = 10;
+const SIGNIFICANT_LOSS_COUNT_MIN: u64 = 10;
 
 /// A higher load per core suggests blocked processes.
-const LOAD_PER_CORE_MAX: u64 = 100;
+const PLAUSIBLE_LOAD_PER_CORE_MAX: u64 = 100;
 
 /// Less total memory is implausible.
-const MEMORY_MIN_MIB: u32 = 32;
+const PLAUSIBLE_MEMORY_MIN_MIB: u32 = 32;
 
 /// A healthy sshd empties its accept queue within this time.
 const SSHD_ACCEPT_TIMEOUT: Duration = Duration::from_millis(250);
 
-pub(crate) fn check_drops(input: &CheckInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Drops.skip(NO_DAEMON) };
+pub(crate) fn check_dropped_datagrams(input: &DoctorInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Drops.skip(NO_DAEMON_MESSAGE) };
     let port = running.status.port;
     let bound_address = running.checkup.as_ref().and_then(|checkup| checkup.bound);
     let is_gossip_socket = |socket: &udp::UdpSocket| {
         (socket.port == port || socket.port == port + 1)
             && bound_address.is_none_or(|bound_address| bound_address == socket.address)
     };
-    let dropped: u64 = udp::sockets().iter().filter(|socket| is_gossip_socket(socket)).map(|socket| socket.drops).sum();
+    let dropped: u64 =
+        udp::sockets().iter().filter(|socket| is_gossip_socket(socket)).map(|socket| socket.dropped_datagrams).sum();
     let dropped = dropped.max(running.status.kernel_drops);
-    evaluate_drops(
+    evaluate_dropped_datagrams(
         dropped,
         running.status.datagrams_in,
         running.status.send_errors,
@@ -65,8 +66,9 @@ pub(crate) fn check_drops(input: &CheckInput) -> Finding {
     )
 }
 
-fn evaluate_drops(dropped: u64, received: u64, send_errors: u64, sent: u64, host: UdpCounters) -> Finding {
-    let is_significant = |lost: u64, total: u64| lost >= LOSSES_MIN && lost > total / LOSS_RATIO;
+fn evaluate_dropped_datagrams(dropped: u64, received: u64, send_errors: u64, sent: u64, host: UdpCounters) -> Finding {
+    let is_significant =
+        |lost: u64, total: u64| lost >= SIGNIFICANT_LOSS_COUNT_MIN && lost > total / DATAGRAMS_PER_TOLERATED_LOSS;
     if is_significant(dropped, received) {
         return DoctorCheck::Drops.warn(
             format!(
@@ -78,7 +80,7 @@ fn evaluate_drops(dropped: u64, received: u64, send_errors: u64, sent: u64, host
         );
     }
     // Some send errors are normal: neighbour discovery fails for hosts that are down.
-    if send_errors >= LOSSES_MIN && send_errors > sent {
+    if send_errors >= SIGNIFICANT_LOSS_COUNT_MIN && send_errors > sent {
         return DoctorCheck::Drops.warn(
             format!(
                 "failed to send {send_errors} datagrams ({sent} sent): a route is missing or a local firewall blocks \
@@ -87,24 +89,24 @@ fn evaluate_drops(dropped: u64, received: u64, send_errors: u64, sent: u64, host
             "check ip route and nft list ruleset",
         );
     }
-    if is_significant(host.damaged, host.received) {
+    if is_significant(host.damaged_datagrams, host.received) {
         return DoctorCheck::Drops.warn(
             format!(
                 "{} of {} UDP datagrams arrived damaged: suspect a cable or checksum offloading",
-                host.damaged, host.received
+                host.damaged_datagrams, host.received
             ),
             "check ethtool -S INTERFACE; disable offloading with ethtool -K INTERFACE rx off",
         );
     }
     let dropped_text = if dropped == 0 { "none".to_owned() } else { format!("only {dropped}") };
-    let system_wide_text = match host.overflowed {
+    let system_wide_text = match host.receive_buffer_drops {
         0 => String::new(),
         total => format!("; {total} system-wide since boot"),
     };
     DoctorCheck::Drops.ok(format!("{dropped_text} of {received} datagrams dropped by the kernel{system_wide_text}"))
 }
 
-pub(crate) fn check_metrics(input: &CheckInput) -> Finding {
+pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     let running = input.running.as_ref().ok();
     let checkup = running.and_then(|running| running.checkup.as_ref());
     let root = checkup.map_or_else(|| "/proc".into(), |checkup| PathBuf::from(OsStr::from_bytes(&checkup.proc_root)));
@@ -121,11 +123,11 @@ pub(crate) fn check_metrics(input: &CheckInput) -> Finding {
     if let Some(reason) = root_dir.as_ref().and_then(|root_dir| unsafe_dir_reason(&root_dir.metadata().ok()?)) {
         return skip(&reason);
     }
-    let slice = match input.realm {
-        DaemonScope::System => Slice::Host,
-        DaemonScope::User => Slice::User,
+    let slice = match input.daemon_scope {
+        DaemonScope::System => SystemdSlice::Host,
+        DaemonScope::User => SystemdSlice::User,
     };
-    let stall = running.and_then(|running| running.stalled_reads_under(&root));
+    let stall = running.and_then(|running| running.describe_blocked_reads_under(&root));
     let root_path = root.clone();
     let take_sample = move || match &root_dir {
         Some(root_dir) => sensors::sample(Path::new(&format!("/proc/self/fd/{}", root_dir.as_raw_fd())), slice),
@@ -143,7 +145,7 @@ pub(crate) fn check_metrics(input: &CheckInput) -> Finding {
         );
     };
     let configured = checkup.map(|checkup| checkup.given).unwrap_or_default();
-    evaluate_metrics(&sample, running.and_then(local_row).map(|row| (row, configured)), &shell::quote_path(&root))
+    evaluate_metrics(&sample, running.and_then(local_host_view).map(|row| (row, configured)), &shell::quote_path(&root))
 }
 
 /// Why a directory named by the daemon is unsafe to read, if another user can write to it.
@@ -154,7 +156,7 @@ fn unsafe_dir_reason(dir: &Metadata) -> Option<String> {
     (dir.mode() & 0o002 != 0).then(|| "is world-writable".to_owned())
 }
 
-fn local_row(running: &RunningDaemon) -> Option<&HostView> {
+fn local_host_view(running: &RunningDaemon) -> Option<&HostView> {
     running.table.hosts.iter().find(|host| host.id == running.table.own)
 }
 
@@ -170,21 +172,21 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
             .or(row.filter(|_| configured.memory).and_then(|row| row.memory_total_mib)),
         ..sample.clone()
     };
-    const NO_WORK: &str = "the host receives no work";
-    const RANKS_LAST: &str = "the host ranks last by memory";
+    const NO_WORK_MESSAGE: &str = "the host receives no work";
+    const RANKS_LAST_MESSAGE: &str = "the host ranks last by memory";
     let metrics = [
         (
             "load",
             "loadavg",
-            NO_WORK,
+            NO_WORK_MESSAGE,
             sample.load.load1_hundredths.is_some(),
             row.map(|row| row.load1_hundredths.is_some()),
         ),
-        ("cores", "cpuinfo", NO_WORK, sample.cores.is_some(), row.map(|row| row.cores.is_some())),
+        ("cores", "cpuinfo", NO_WORK_MESSAGE, sample.cores.is_some(), row.map(|row| row.cores.is_some())),
         (
             "memory",
             "meminfo",
-            RANKS_LAST,
+            RANKS_LAST_MESSAGE,
             sample.memory_total_mib.is_some(),
             row.map(|row| row.memory_total_mib.is_some()),
         ),
@@ -220,7 +222,7 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
         memory(available),
         memory(total)
     );
-    if let Some(message) = advertised.and_then(|(row, configured)| find_mismatch(sample, row, configured)) {
+    if let Some(message) = advertised.and_then(|(row, configured)| find_metric_mismatch(sample, row, configured)) {
         return DoctorCheck::Metrics.fail(
             format!("{message}: the daemon sees a different {root}, so this host may be ranked wrongly"),
             if has_systemd() {
@@ -239,7 +241,7 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
         );
     }
     let total = total.unwrap_or(0);
-    if u64::from(load) > LOAD_PER_CORE_MAX * 100 * u64::from(cores) {
+    if u64::from(load) > PLAUSIBLE_LOAD_PER_CORE_MAX * 100 * u64::from(cores) {
         return DoctorCheck::Metrics.warn(
             format!(
                 "{summary}: extremely high load for {cores} cores; processes may be waiting for a hung disk or file \
@@ -248,7 +250,7 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
             "ps -eo state,pid,user,wchan:20,cmd | grep '^D'",
         );
     }
-    if total < MEMORY_MIN_MIB {
+    if total < PLAUSIBLE_MEMORY_MIN_MIB {
         return DoctorCheck::Metrics.warn(
             format!("{summary}: implausibly little memory; a cgroup limit may apply"),
             if has_systemd() {
@@ -262,10 +264,10 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
 }
 
 /// Tolerated relative difference in total memory, which can change at runtime.
-const MEMORY_TOLERANCE: f64 = 0.1;
+const MEMORY_MISMATCH_FRACTION: f64 = 0.1;
 
 /// Describes an advertised metric that is inconsistent with the local sample.
-fn find_mismatch(sample: &HostFacts, row: &HostView, configured: ConfiguredProperties) -> Option<String> {
+fn find_metric_mismatch(sample: &HostFacts, row: &HostView, configured: ConfiguredProperties) -> Option<String> {
     if let (Some(advertised), Some(measured), false) = (row.cores, sample.cores, configured.cores)
         && advertised != measured
     {
@@ -273,7 +275,7 @@ fn find_mismatch(sample: &HostFacts, row: &HostView, configured: ConfiguredPrope
     }
     if let (Some(advertised), Some(measured), false) =
         (row.memory_total_mib, sample.memory_total_mib, configured.memory)
-        && f64::from(advertised.abs_diff(measured)) > MEMORY_TOLERANCE * f64::from(advertised.max(measured))
+        && f64::from(advertised.abs_diff(measured)) > MEMORY_MISMATCH_FRACTION * f64::from(advertised.max(measured))
     {
         return Some(format!(
             "the daemon reports {} of memory, but doctor sees {}",
@@ -282,7 +284,7 @@ fn find_mismatch(sample: &HostFacts, row: &HostView, configured: ConfiguredPrope
         ));
     }
     let (advertised, measured) = (row.load1_hundredths?, sample.load.load1_hundredths?);
-    let min_load = min_load_after(advertised, row.age_hundredths);
+    let min_load = min_load_after_decay(advertised, row.age_hundredths);
     (f64::from(measured) < min_load).then(|| {
         let (advertised, measured) =
             (units::format_hundredths(advertised.into()), units::format_hundredths(measured.into()));
@@ -296,16 +298,16 @@ const LOAD_DECAY_PER_SECOND: f64 = 0.983_471_453_821_617_4;
 
 /// The lowest value, in hundredths, to which the load average can decay in the given time. The margin covers the
 /// kernel's 5 s sampling period.
-fn min_load_after(advertised_hundredths: u32, age_hundredths: u64) -> f64 {
+fn min_load_after_decay(advertised_hundredths: u32, age_hundredths: u64) -> f64 {
     let seconds = i32::try_from(age_hundredths / 100 + 10).unwrap_or(i32::MAX);
     f64::from(advertised_hundredths) * LOAD_DECAY_PER_SECOND.powi(seconds) * 0.8 - 50.0
 }
 
 /// Looks for a listener on the advertised address and ssh's port for this host. It does not connect, because sshd
 /// penalises sources that disconnect without logging in (PerSourcePenalties in sshd_config(5)).
-pub(crate) fn check_sshd(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
     let running = input.running.as_ref().ok();
-    if running.and_then(local_row).is_some_and(|row| row.collector) {
+    if running.and_then(local_host_view).is_some_and(|row| row.collector) {
         return DoctorCheck::Sshd.ok("not required on a collector");
     }
     let address = address::advertised_address(input, config_files)
@@ -368,8 +370,8 @@ mod tests {
     #[test]
     fn warns_only_about_significant_datagram_loss() {
         let evaluate = |dropped, received, send_errors, damaged| {
-            let host = UdpCounters { received: 100_000, overflowed: 3, damaged };
-            evaluate_drops(dropped, received, send_errors, 100_000, host)
+            let host = UdpCounters { received: 100_000, receive_buffer_drops: 3, damaged_datagrams: damaged };
+            evaluate_dropped_datagrams(dropped, received, send_errors, 100_000, host)
         };
         assert_eq!(evaluate(0, 0, 0, 0).verdict, CheckVerdict::Ok);
         assert_eq!(evaluate(9, 10, 0, 0).verdict, CheckVerdict::Ok);
@@ -381,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_sshd_listener_state() {
+    fn sshd_check_reports_listener_state() {
         let address = "192.0.2.1:22".parse().unwrap();
         let listener = |uid, queued| Some(Listener { uid, pending_connections: queued, inode: 7 });
         let evaluate = |listener| evaluate_sshd(address, listener, None);
@@ -417,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_missing_or_implausible_metrics() {
+    fn missing_or_implausible_metrics_are_reported() {
         assert_metrics_finding(|_| {}, CheckVerdict::Ok, "load 1.50, 4 cores, 1.0 GiB of 2.0 GiB available");
         assert_metrics_finding(|sample| sample.load.load1_hundredths = None, CheckVerdict::Fail, "/proc/loadavg");
         assert_metrics_finding(|sample| sample.cores = None, CheckVerdict::Fail, "/proc/cpuinfo");
@@ -435,7 +437,7 @@ mod tests {
         assert_metrics_finding(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "little memory");
     }
     #[test]
-    fn detects_metric_mismatch_unless_configured() {
+    fn metric_mismatch_is_reported_unless_value_is_configured() {
         let sample = HostFacts {
             load: Load { load1_hundredths: Some(725), memory_available_mib: Some(3_072) },
             cores: Some(4),
@@ -468,7 +470,7 @@ mod tests {
             (HostView { load1_hundredths: None, cores: None, memory_total_mib: None, ..same }, unconfigured, ""),
         ];
         for (row, configured, expected_text) in cases {
-            let mismatch = find_mismatch(&sample, &row, configured).unwrap_or_default();
+            let mismatch = find_metric_mismatch(&sample, &row, configured).unwrap_or_default();
             assert!(
                 mismatch.contains(expected_text) && mismatch.is_empty() == expected_text.is_empty(),
                 "{expected_text:?}: {mismatch:?} of {row:?}"

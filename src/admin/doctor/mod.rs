@@ -19,22 +19,22 @@ mod timeout;
 
 use crate::cli::console::Console;
 use crate::cli::render::doctor::Finding;
-use crate::config::client::{ClientLayer, VariableError};
+use crate::config::client::{DaemonSelectionLayer, EnvVariableError};
 use crate::model::HostName;
 use check::DoctorCheck;
-use input::CheckInput;
+use input::DoctorInput;
 
 /// The reason for skipping checks that need a daemon.
-const NO_DAEMON: &str = "no daemon answers";
+const NO_DAEMON_MESSAGE: &str = "no daemon answers";
 
 /// The reason for skipping checks that need a checkup reply.
-const OLD_DAEMON: &str = "the daemon is older than this peermon and does not support this check";
+const OLD_DAEMON_MESSAGE: &str = "the daemon is older than this peermon and does not support this check";
 
 /// The reject reason for datagrams of wire version 1.
-const OLDER_VERSION: &str = "older_version";
+const OLDER_VERSION_REJECT_REASON: &str = "older_version";
 
 /// The results of all checks.
-pub(crate) struct Report {
+pub(crate) struct DoctorReport {
     /// The name that the daemon advertises, if one answered.
     pub host: Option<HostName>,
     pub findings: Vec<Finding>,
@@ -42,8 +42,12 @@ pub(crate) struct Report {
 
 /// Runs all checks on the daemon that `target` selects. If none answers, `private` selects the user's configuration
 /// instead of the system's.
-pub(crate) fn diagnose(target: ClientLayer, private: bool, console: &Console) -> Result<Report, VariableError> {
-    let (mut input, client) = CheckInput::collect(target, private, console)?;
+pub(crate) fn diagnose(
+    target: DaemonSelectionLayer,
+    private: bool,
+    console: &Console,
+) -> Result<DoctorReport, EnvVariableError> {
+    let (mut input, client) = DoctorInput::collect(target, private, console)?;
     // Run the slow checks while the daemon probes its peers.
     let config_files = files::read(&input);
     let sshd = metrics::check_sshd(&input, &config_files);
@@ -55,9 +59,9 @@ pub(crate) fn diagnose(target: ClientLayer, private: bool, console: &Console) ->
         DoctorCheck::Address => address::check_address(&input, &config_files),
         DoctorCheck::Reachability => reachability::check_reachability(&input),
         DoctorCheck::Seeds => reachability::check_seeds(&input),
-        DoctorCheck::Duplicates => hosts::check_duplicates(&input),
+        DoctorCheck::Duplicates => hosts::check_duplicate_hosts(&input),
         DoctorCheck::MixedVersions => hosts::check_mixed_versions(&input),
-        DoctorCheck::Drops => metrics::check_drops(&input),
+        DoctorCheck::Drops => metrics::check_dropped_datagrams(&input),
         DoctorCheck::Metrics => metrics::check_metrics(&input),
         DoctorCheck::Sensors => sensors::check_sensors(&input),
         DoctorCheck::Sshd => sshd.clone(),
@@ -65,5 +69,5 @@ pub(crate) fn diagnose(target: ClientLayer, private: bool, console: &Console) ->
         DoctorCheck::ClientPort => client_port.clone(),
     });
     let findings = findings.chain(libc::check_libc()).collect();
-    Ok(Report { host: input.running.ok().map(|running| running.status.name), findings })
+    Ok(DoctorReport { host: input.running.ok().map(|running| running.status.name), findings })
 }

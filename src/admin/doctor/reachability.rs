@@ -4,31 +4,31 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use super::check::DoctorCheck;
-use super::input::CheckInput;
-use super::{NO_DAEMON, OLD_DAEMON, OLDER_VERSION, firewall, hosts};
+use super::input::DoctorInput;
+use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, firewall, hosts};
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
-use crate::cluster::session::Reject;
+use crate::cluster::session::RejectReason;
 use crate::model::{Checkup, DaemonStatus, PeerFinding, Reachability, RejectCount, SeedFinding, SeedState};
 use crate::os::{services, shell};
 
 /// A new daemon normally discovers its peers well within this time.
-const JOINING_SECONDS: u64 = 3;
+const JOIN_GRACE_SECONDS: u64 = 3;
 
 /// Hosts listed in a message; the rest are only counted.
-const LISTED_MAX: usize = 3;
+const LISTED_ITEMS_MAX: usize = 3;
 
-pub(crate) fn check_reachability(input: &CheckInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Reachability.skip(NO_DAEMON) };
+pub(crate) fn check_reachability(input: &DoctorInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Reachability.skip(NO_DAEMON_MESSAGE) };
     if let Some(peer) = hosts::peer_addressing_duplicate(running) {
         return DoctorCheck::Reachability
             .skip(format!("traffic from {peer} arrives but is meant for another daemon (see duplicates)"));
     }
     match &running.checkup {
-        Some(checkup) => {
-            evaluate_reachability(checkup, &running.status, |port| firewall::open_ports_command(port, input.realm))
-        }
-        None => DoctorCheck::Reachability.skip(OLD_DAEMON),
+        Some(checkup) => evaluate_reachability(checkup, &running.status, |port| {
+            firewall::open_ports_command(port, input.daemon_scope)
+        }),
+        None => DoctorCheck::Reachability.skip(OLD_DAEMON_MESSAGE),
     }
 }
 
@@ -39,10 +39,11 @@ fn evaluate_reachability(
     open_ports_command: impl Fn(u16) -> String,
 ) -> Finding {
     let (port, peers) = (status.port, &checkup.peers);
-    let peers_with = |reach| peers.iter().filter(move |peer| peer.reach == reach);
-    let names = |reach| abbreviated_list(peers_with(reach).map(|peer| peer.name.to_string()).collect());
+    let peers_with_reachability = |reach| peers.iter().filter(move |peer| peer.reach == reach);
+    let names = |reach| abbreviated_list(peers_with_reachability(reach).map(|peer| peer.name.to_string()).collect());
     let [reachable_count, responding_count, silent] =
-        [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent].map(|reach| peers_with(reach).count());
+        [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent]
+            .map(|reach| peers_with_reachability(reach).count());
     match (reachable_count, responding_count, silent) {
         (0, 0, 0) => match status.last_heard_hundredths {
             Some(age) if status.isolated => DoctorCheck::Reachability.fail(
@@ -104,19 +105,21 @@ fn evaluate_reachability(
 /// port.
 fn receives_only_replies(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let has_seed_reply = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
-    has_seed_reply && (status.isolated || status.up_seconds >= JOINING_SECONDS)
+    has_seed_reply && (status.isolated || status.up_seconds >= JOIN_GRACE_SECONDS)
 }
 
 /// Whether `peer` is a seed host whose gossip port is closed.
 fn is_refusing_seed(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
     let (name, address) = (peer.name.to_string(), peer.address.to_string());
-    seeds.iter().any(|seed| seed.state == SeedState::Refuses && [&*name, &*address].contains(&host_of(&seed.machine)))
+    seeds.iter().any(|seed| {
+        seed.state == SeedState::Refuses && [&*name, &*address].contains(&host_part_of_address(&seed.machine))
+    })
 }
 
-pub(crate) fn check_seeds(input: &CheckInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Seeds.skip(NO_DAEMON) };
-    let Some(checkup) = &running.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON) };
-    let context = FixContext {
+pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Seeds.skip(NO_DAEMON_MESSAGE) };
+    let Some(checkup) = &running.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON_MESSAGE) };
+    let context = SeedFixContext {
         file: input.files.seed_file.path(),
         reload: &input.reload_command(),
         start: &services::service_command("start", "peermon"),
@@ -124,11 +127,11 @@ pub(crate) fn check_seeds(input: &CheckInput) -> Finding {
         private: checkup.private,
         deployed: input.deployment.is_some(),
     };
-    evaluate_seeds(checkup, &running.status, &context, |port| firewall::open_ports_command(port, input.realm))
+    evaluate_seeds(checkup, &running.status, &context, |port| firewall::open_ports_command(port, input.daemon_scope))
 }
 
 /// The paths and commands used in suggested fixes.
-struct FixContext<'a> {
+struct SeedFixContext<'a> {
     /// The seed list.
     file: &'a Path,
     /// The command that reloads the daemon.
@@ -144,7 +147,7 @@ struct FixContext<'a> {
 }
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
-fn mkdir_prefix(file: &Path) -> String {
+fn mkdir_command_prefix(file: &Path) -> String {
     let missing = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
     missing.map_or_else(String::new, |dir| format!("mkdir -p {} && ", shell::quote_path(dir)))
 }
@@ -152,7 +155,7 @@ fn mkdir_prefix(file: &Path) -> String {
 fn evaluate_seeds(
     checkup: &Checkup,
     status: &DaemonStatus,
-    context: &FixContext<'_>,
+    context: &SeedFixContext<'_>,
     open_ports_command: impl Fn(u16) -> String,
 ) -> Finding {
     let (file, reload) = (shell::quote_path(context.file), context.reload);
@@ -161,21 +164,22 @@ fn evaluate_seeds(
     if remote_seeds.is_empty() {
         return DoctorCheck::Seeds.warn(
             format!("{file} lists no other host: after a restart, this host is isolated until a peer contacts it"),
-            format!("{}echo HOST >> {file} && {reload}", mkdir_prefix(context.file)),
+            format!("{}echo HOST >> {file} && {reload}", mkdir_command_prefix(context.file)),
         );
     }
-    let probed: Vec<&SeedFinding> =
+    let probed_seeds: Vec<&SeedFinding> =
         remote_seeds.iter().copied().filter(|seed| seed.state != SeedState::NotAsked).collect();
-    let failing: Vec<&SeedFinding> = probed.iter().copied().filter(|seed| seed.state != SeedState::Answers).collect();
-    let responding_count = probed.len() - failing.len();
-    let summary = match remote_seeds.len() - probed.len() {
-        0 => format!("{responding_count} of {} seed hosts respond", probed.len()),
+    let failing_seeds: Vec<&SeedFinding> =
+        probed_seeds.iter().copied().filter(|seed| seed.state != SeedState::Answers).collect();
+    let responding_count = probed_seeds.len() - failing_seeds.len();
+    let summary = match remote_seeds.len() - probed_seeds.len() {
+        0 => format!("{responding_count} of {} seed hosts respond", probed_seeds.len()),
         remaining => {
-            format!("{responding_count} of {} seed hosts respond; {remaining} more were not probed", probed.len())
+            format!("{responding_count} of {} seed hosts respond; {remaining} more were not probed", probed_seeds.len())
         }
     };
-    let Some(first) = failing.first() else { return DoctorCheck::Seeds.ok(summary) };
-    let is_all_silent = responding_count == 0 && failing.iter().all(|seed| seed.state == SeedState::Silent);
+    let Some(first) = failing_seeds.first() else { return DoctorCheck::Seeds.ok(summary) };
+    let is_all_silent = responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
     if is_all_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
         let (port, second_port) = (status.port, status.port.saturating_add(1));
         return DoctorCheck::Seeds.fail(
@@ -184,28 +188,29 @@ fn evaluate_seeds(
         );
     }
     let problems = abbreviated_list(
-        failing.iter().map(|seed| format!("{} {}", seed.machine, describe_problem(seed, rejects))).collect(),
+        failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect(),
     );
-    let (message, fix) = (format!("{summary}: {problems}"), fix_for(first, context));
+    let (message, fix) = (format!("{summary}: {problems}"), fix_for_seed(first, context));
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
 }
 
-fn describe_problem(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
+fn describe_seed_problem(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => "answers".to_owned(),
         SeedState::Unresolved => "does not resolve".to_owned(),
         SeedState::Refuses => "has no daemon listening".to_owned(),
-        SeedState::Silent => explain_silence(seed, rejects),
+        SeedState::Silent => explain_silent_seed(seed, rejects),
     }
 }
 
 /// Explains a seed's silence. A seed with a different key shows up in the reject counters.
-fn explain_silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
-    let unknown_key_reason = Reject::UnknownKey.as_str();
+fn explain_silent_seed(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
+    let unknown_key_reason = RejectReason::UnknownKey.as_str();
     let unknown_key_sender =
         rejects.iter().find(|reject| reject.reason == unknown_key_reason).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
-    if address.is_some() && rejects.iter().any(|reject| reject.reason == OLDER_VERSION && reject.last_sender == address)
+    if address.is_some()
+        && rejects.iter().any(|reject| reject.reason == OLDER_VERSION_REJECT_REASON && reject.last_sender == address)
     {
         return "runs an older peermon".to_owned();
     }
@@ -223,10 +228,10 @@ fn explain_silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     }
 }
 
-fn fix_for(seed: &SeedFinding, context: &FixContext<'_>) -> String {
-    let FixContext { reload, start, private, deployed, doctor, .. } = context;
+fn fix_for_seed(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String {
+    let SeedFixContext { reload, start, private, deployed, doctor, .. } = context;
     let file = shell::quote_path(context.file);
-    let host = shell::quote(host_of(&seed.machine));
+    let host = shell::quote(host_part_of_address(&seed.machine));
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => String::new(),
         SeedState::Unresolved => {
@@ -245,15 +250,15 @@ fn fix_for(seed: &SeedFinding, context: &FixContext<'_>) -> String {
 }
 
 /// Strips the port and any IPv6 brackets.
-fn host_of(seed_address: &str) -> &str {
+fn host_part_of_address(seed_address: &str) -> &str {
     let host = seed_address.rsplit_once(':').map_or(seed_address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
 fn abbreviated_list(items: Vec<String>) -> String {
-    match items.len().saturating_sub(LISTED_MAX) {
+    match items.len().saturating_sub(LISTED_ITEMS_MAX) {
         0 => items.join(", "),
-        remaining => format!("{} and {remaining} more", items[..LISTED_MAX].join(", ")),
+        remaining => format!("{} and {remaining} more", items[..LISTED_ITEMS_MAX].join(", ")),
     }
 }
 
@@ -294,8 +299,8 @@ mod tests {
         }
     }
 
-    fn fix_context(file: &str) -> FixContext<'_> {
-        FixContext {
+    fn fix_context(file: &str) -> SeedFixContext<'_> {
+        SeedFixContext {
             file: Path::new(file),
             reload: "reload",
             start: "start it",
@@ -345,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn distinguishes_reachable_from_reply_only_peers() {
+    fn peers_that_only_reply_are_not_reported_as_reachable() {
         use Reachability::{OnlyAnswers, Reaches, Silent};
         assert_reachability_finding(
             &[Reaches, Reaches, Reaches],
@@ -380,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_only_means_blocked_port_after_grace_period() {
+    fn daemon_receiving_only_replies_reports_blocked_port() {
         let answered = checkup(Vec::new(), &[("a:1", SeedState::Answers)]);
         let evaluate = |up_seconds, checkup: &Checkup| {
             evaluate_reachability(checkup, &DaemonStatus { up_seconds, ..status() }, |port| format!("open {port}"))
@@ -397,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn stopped_peer_is_not_reported_as_firewall() {
+    fn stopped_peer_is_not_reported_as_firewall_problem() {
         for seed_address in ["node-0:1288", "192.0.2.9:1288"] {
             let stopped = checkup(peer(Reachability::Silent), &[(seed_address, SeedState::Refuses)]);
             let finding = evaluate_reachability(&stopped, &status(), |_| String::new());
@@ -408,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_seeds_with_reachable_peers_mean_blocked_reply_port() {
+    fn blocked_reply_port_is_reported_if_only_seeds_are_silent() {
         let closed = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Silent)]);
         let finding = evaluate_seeds(&closed, &status(), &fix_context("m.txt"), |port| format!("open {port}"));
         assert_eq!((finding.verdict, finding.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{finding:?}");
@@ -432,7 +437,7 @@ mod tests {
 
     #[track_caller]
     fn assert_seeds_finding(states: &[(&str, SeedState)], verdict: CheckVerdict, expected_text: &str, fix: &str) {
-        let reason = Reject::UnknownKey.as_str().to_owned();
+        let reason = RejectReason::UnknownKey.as_str().to_owned();
         let rejects = vec![RejectCount { reason, count: 1, last_sender: Some([192, 0, 2, 5].into()) }];
         let status = DaemonStatus { rejects, ..status() };
         let finding = evaluate_seeds(&checkup(Vec::new(), states), &status, &fix_context("m.txt"), |_| String::new());
@@ -472,7 +477,7 @@ mod tests {
         assert_seeds_finding(&[("b:1", Refuses)], CheckVerdict::Fail, "b:1 has no daemon", "ssh b start it; or");
         let refused = checkup(Vec::new(), &[("b:1", Refuses)]);
         let finding =
-            evaluate_seeds(&refused, &status(), &FixContext { private: true, ..fix_context("m.txt") }, |_| {
+            evaluate_seeds(&refused, &status(), &SeedFixContext { private: true, ..fix_context("m.txt") }, |_| {
                 String::new()
             });
         assert!(finding.fix.as_ref().unwrap().starts_with("on b: "), "{finding:?}");

@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use super::NO_DAEMON;
+use super::NO_DAEMON_MESSAGE;
 use super::check::DoctorCheck;
-use super::input::{CheckInput, has_systemd};
+use super::input::{DoctorInput, has_systemd};
 use crate::cli::render::doctor::Finding;
 use crate::config::paths::DaemonScope;
 use crate::facts::{DriverFault, Gpus};
 use crate::os::process::processes;
 use crate::sensors::programs::{self, FactProgram};
-use crate::sensors::{LocalMachine, Slice, gpu};
+use crate::sensors::{LocalMachine, SystemdSlice, gpu};
 
 /// nvidia-persistenced, as the kernel truncates its process name.
-const PERSISTENCED: &str = "nvidia-persiste";
+const NVIDIA_PERSISTENCED_NAME: &str = "nvidia-persiste";
 
 /// The input of the check.
 #[derive(Clone, Debug, Default)]
@@ -27,34 +27,35 @@ struct SensorState {
     /// Everything that keeps GPUs out of use.
     problems: Vec<String>,
     /// NVIDIA's driver is loaded without the persistence daemon.
-    lacks_persistence: bool,
+    lacks_nvidia_persistenced: bool,
     /// Scripts that are not run, with the reason.
     rejected_scripts: Vec<(PathBuf, String)>,
     /// The first problem that the daemon reports for the programs that do run.
-    facts_error: Option<String>,
+    custom_metrics_error: Option<String>,
     /// The helpers run as systemd units.
     is_service: bool,
     /// The daemon starts its own helpers. A system daemon does not.
-    is_private: bool,
+    is_user_daemon: bool,
 }
 
-pub(crate) fn check_sensors(input: &CheckInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Sensors.skip(NO_DAEMON) };
+pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Sensors.skip(NO_DAEMON_MESSAGE) };
     let local_host = running.table.hosts.iter().find(|host| host.id == running.table.own);
-    let machine = LocalMachine::new(Path::new("/proc"), Slice::Host);
+    let machine = LocalMachine::new(Path::new("/proc"), SystemdSlice::Host);
     let dir = input.files.settings.with_file_name("facts.d");
     let rejection = |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
     let is_custom_root = running.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     evaluate_sensors(&SensorState {
         has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
         advertised: local_host.and_then(Gpus::from_host),
-        failure: local_host.and_then(Gpus::failure),
+        failure: local_host.and_then(Gpus::failure_message),
         problems: local_host.map(Gpus::problems).unwrap_or_default(),
-        lacks_persistence: Path::new("/proc/driver/nvidia/version").exists() && !processes::is_running(PERSISTENCED),
+        lacks_nvidia_persistenced: Path::new("/proc/driver/nvidia/version").exists()
+            && !processes::is_running(NVIDIA_PERSISTENCED_NAME),
         rejected_scripts: programs::list(&dir).into_iter().filter_map(rejection).collect(),
-        facts_error: local_host.and_then(crate::facts::custom_error_of),
-        is_service: input.realm == DaemonScope::System && has_systemd(),
-        is_private: input.realm == DaemonScope::User,
+        custom_metrics_error: local_host.and_then(crate::facts::custom_error_of),
+        is_service: input.daemon_scope == DaemonScope::System && has_systemd(),
+        is_user_daemon: input.daemon_scope == DaemonScope::User,
     })
 }
 
@@ -88,7 +89,7 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
     if state.has_gpus && advertised.list.is_empty() {
         let fix = if state.is_service {
             "systemctl start peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
-        } else if !state.is_private {
+        } else if !state.is_user_daemon {
             "without systemd, start the GPU sensor at each boot: su -s /bin/sh peermon -c 'setsid -f peermon sense'"
         } else {
             "check the permissions of /dev/nvidia* and /dev/dri and, for NVIDIA, that nvidia-smi works; then restart the daemon"
@@ -99,13 +100,13 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::quote_path(path));
         return check.warn(format!("a script in facts.d is not run: {reason}"), fix);
     }
-    if let Some(error) = &state.facts_error {
+    if let Some(error) = &state.custom_metrics_error {
         return check.warn(
             format!("facts.d/{error}"),
             "run the script and check its output; man peermon-daemon gives the format",
         );
     }
-    if state.lacks_persistence {
+    if state.lacks_nvidia_persistenced {
         return check.warn(
             "nvidia-persistenced is not running, so each sample reinitialises the driver, which takes seconds",
             "systemctl enable --now nvidia-persistenced",
@@ -143,9 +144,9 @@ mod tests {
     }
 
     #[test]
-    fn fix_names_the_sensor_command_without_systemd() {
-        let fix = |is_private| {
-            evaluate_sensors(&SensorState { advertised: None, is_private, ..healthy_state() }).fix.unwrap()
+    fn suggested_fix_without_systemd_names_sensor_command() {
+        let fix = |is_user_daemon| {
+            evaluate_sensors(&SensorState { advertised: None, is_user_daemon, ..healthy_state() }).fix.unwrap()
         };
         assert!(fix(false).contains("peermon sense") && !fix(true).contains("peermon sense"));
     }
@@ -164,7 +165,7 @@ mod tests {
         assert_finding(with_fault(DriverFault::NeedsReboot), Fail, "version mismatch");
         assert_finding(SensorState { failure: Some("GPU 1: failed".to_owned()), ..healthy_state() }, Fail, "GPU 1");
         assert_finding(SensorState { problems: vec!["GPU 0: MIG enabled".to_owned()], ..healthy_state() }, Warn, "MIG");
-        assert_finding(SensorState { lacks_persistence: true, ..healthy_state() }, Warn, "nvidia-persistenced");
+        assert_finding(SensorState { lacks_nvidia_persistenced: true, ..healthy_state() }, Warn, "nvidia-persistenced");
         let rejected_scripts = vec![("/etc/peermon/facts.d/x".into(), "others may write it".to_owned())];
         assert_finding(SensorState { rejected_scripts, ..healthy_state() }, Warn, "others may write it");
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::statvfs::{FsFlags, statvfs};
 
-use super::input::CheckInput;
+use super::input::DoctorInput;
 use super::timeout::with_timeout;
 use crate::config::Environment;
 use crate::config::paths::state_dir;
@@ -19,10 +19,10 @@ const SERVICE_STATE_DIR: &str = "/var/lib/peermon";
 const FREE_BYTES_MIN: u128 = 64 << 10;
 
 /// The problem with the daemon's state directory and its fix, if there is one.
-pub(super) fn find_problem(input: &CheckInput) -> Option<(String, String)> {
+pub(super) fn find_problem(input: &DoctorInput) -> Option<(String, String)> {
     let service_state_folder = Some(PathBuf::from(SERVICE_STATE_DIR)).filter(|dir| dir.exists());
     let environment = Environment { service_state_folder, ..input.environment.clone() };
-    let (dir, uid) = (state_dir(input.realm, &environment, input.uid), input.uid);
+    let (dir, uid) = (state_dir(input.daemon_scope, &environment, input.uid), input.uid);
     let description = format!("its state directory {}", dir.display());
     let (problem, fix) = with_timeout(move || inspect(&dir, uid))
         .unwrap_or_else(|| Some(("does not respond", "check the file server (df; mount | grep nfs)".to_owned())))?;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use crossbeam::channel;
 
 /// A healthy file system responds within milliseconds.
-const TIMEOUT: Duration = Duration::from_millis(1_500);
+const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Runs `read` on a thread. On timeout, returns `None` and abandons the thread.
 pub(crate) fn with_timeout<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (sender, receiver) = channel::unbounded();
     thread::Builder::new().spawn(move || sender.send(read())).ok()?;
-    receiver.recv_timeout(TIMEOUT).ok()
+    receiver.recv_timeout(READ_TIMEOUT).ok()
 }

@@ -1,7 +1,7 @@
 //! CSV output: a header and one line per host, quoted as in RFC 4180 but with Unix line endings.
 
-use super::{escape_to_ascii, one_line};
-use crate::facts::{CustomValue, DRAIN_REASON, Field, Gpu, Value};
+use super::{escape_to_ascii, escape_to_one_line};
+use crate::facts::{CustomValue, DRAIN_REASON_FIELD, Field, Gpu, Value};
 use crate::model::HostView;
 
 /// Formats these columns of `hosts`. Unknown values are empty, and lists are space-separated.
@@ -19,13 +19,13 @@ pub(super) fn cell(field: &Field, host: &HostView) -> String {
     match field.value(host) {
         Value::Unknown => String::new(),
         // A reason may be in any script; other text is ASCII unless a peer is faulty.
-        Value::Text(text) if field.name == DRAIN_REASON => one_line(&text),
+        Value::Text(text) if field.name == DRAIN_REASON_FIELD => escape_to_one_line(&text),
         Value::Text(text) => escape_to_ascii(&text),
         Value::TextList(texts) => texts.join(" "),
         Value::Labels(labels) => labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         Value::Amounts(amounts) => format_amounts(amounts, |bytes| bytes.to_string()),
         Value::Devices(gpus) => gpus.iter().map(format_gpu).collect::<Vec<_>>().join(" "),
-        Value::Facts(facts) => facts.iter().map(format_fact).collect::<Vec<_>>().join(" "),
+        Value::Facts(facts) => facts.iter().map(format_custom_metric).collect::<Vec<_>>().join(" "),
         Value::Flag(flag) => flag.to_string(),
         Value::Number(number) => match field.unit.scale() {
             1 => number.to_string(),
@@ -41,7 +41,7 @@ fn format_gpu(gpu: &Gpu) -> String {
 }
 
 /// `licenses=12`, `room=B12`.
-pub(super) fn format_fact((key, value): &(String, Option<CustomValue>)) -> String {
+pub(super) fn format_custom_metric((key, value): &(String, Option<CustomValue>)) -> String {
     match value {
         Some(CustomValue::Number(number)) => format!("{key}={number}"),
         Some(CustomValue::Text(text)) => format!("{key}={text}"),
@@ -57,12 +57,12 @@ pub(super) fn format_amounts(amounts: Vec<(String, Option<u64>)>, format_number:
 }
 
 fn format_line(cells: impl Iterator<Item = String>) -> String {
-    let quoted: Vec<String> = cells.map(escape_formula).map(quote_if_needed).collect();
+    let quoted: Vec<String> = cells.map(escape_spreadsheet_formula).map(quote_if_needed).collect();
     quoted.join(",") + "\n"
 }
 
 /// Keeps a spreadsheet from evaluating the cell as a formula. Numeric fields are never negative, so only text is affected.
-fn escape_formula(cell: String) -> String {
+fn escape_spreadsheet_formula(cell: String) -> String {
     if cell.trim_start().starts_with(['=', '+', '-', '@']) { format!("'{cell}") } else { cell }
 }
 

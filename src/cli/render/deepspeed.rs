@@ -8,23 +8,24 @@ use crate::model::HostView;
 
 /// The devices that a job uses on one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Selection {
+pub struct GpuSelection {
     /// Device numbers in ascending order.
     pub devices: Vec<usize>,
     /// Why they may not be the free GPUs.
     pub caveat: Option<&'static str>,
 }
 
-impl Selection {
+impl GpuSelection {
     /// Selects `count` free GPUs that match `request`, or all of them. Those in the slot mask `granted` come first.
     #[must_use]
     pub fn new(host: &HostView, request: Option<&GpuRequest>, count: Option<usize>, granted: u32) -> Self {
-        let gpus = Gpus::all_slots(host).unwrap_or_default().list;
+        let gpus = Gpus::from_host_with_all_slots(host).unwrap_or_default().list;
         let matching = request.map_or(u32::MAX, |request| request.slot_mask(host));
-        let is_in = |mask: u32, gpu: &Gpu| mask & (1 << gpu.slot) != 0;
-        let is_usable = |gpu: &&Gpu| is_in(granted, gpu) || is_in(matching, gpu) && gpu.free == Some(true);
+        let is_gpu_in_mask = |mask: u32, gpu: &Gpu| mask & (1 << gpu.slot) != 0;
+        let is_usable =
+            |gpu: &&Gpu| is_gpu_in_mask(granted, gpu) || is_gpu_in_mask(matching, gpu) && gpu.free == Some(true);
         let mut usable: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
-        usable.sort_by_key(|gpu| (!is_in(granted, gpu), gpu.vendor as u8));
+        usable.sort_by_key(|gpu| (!is_gpu_in_mask(granted, gpu), gpu.vendor as u8));
         // Each vendor numbers its devices separately.
         let vendor = usable.first().map(|gpu| gpu.vendor);
         usable.retain(|gpu| Some(gpu.vendor) == vendor);
@@ -37,10 +38,10 @@ impl Selection {
         }
         let mut devices: Vec<usize> = usable[..count].iter().map(|gpu| gpu.index).collect();
         devices.sort_unstable();
-        let is_irregular = vendor == Some(GpuVendor::Nvidia)
+        let has_uncertain_gpu_numbering = vendor == Some(GpuVendor::Nvidia)
             && gpus.iter().any(|gpu| gpu.vendor == GpuVendor::Nvidia && (gpu.mig || gpu.unusable.is_some()));
         let caveat = "MIG or an unusable card changes CUDA's device numbers; use 'peermon run -n' with torchrun";
-        Self { devices, caveat: is_irregular.then_some(caveat) }
+        Self { devices, caveat: has_uncertain_gpu_numbering.then_some(caveat) }
     }
 
     /// The slot count for the host file.
@@ -51,14 +52,14 @@ impl Selection {
 
     /// Whether the host file alone would select other devices too.
     #[must_use]
-    pub fn needs_include(&self) -> bool {
+    pub fn needs_include_argument(&self) -> bool {
         self.devices.len() != self.slots() as usize
     }
 }
 
 /// The value of `--include`, such as `a:2,3@b:1`. Fails with the first name that this syntax cannot express.
-pub fn include_argument<'a>(names: &'a [String], selections: &[Selection]) -> Result<String, &'a str> {
-    let entry = |(name, selection): (&'a String, &Selection)| {
+pub fn include_argument<'a>(names: &'a [String], selections: &[GpuSelection]) -> Result<String, &'a str> {
+    let entry = |(name, selection): (&'a String, &GpuSelection)| {
         let devices: Vec<String> = selection.devices.iter().map(usize::to_string).collect();
         if name.contains(':') { Err(name.as_str()) } else { Ok(format!("{name}:{}", devices.join(","))) }
     };

@@ -1,7 +1,7 @@
 //! Text output of `peermon doctor`: one line per check, followed by a suggested fix.
 
 use super::table::{Alignment, Cell, Emphasis, format_rows};
-use super::{Style, escape_to_ascii};
+use super::{ColourStyle, escape_to_ascii};
 
 /// The outcome of a check, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ pub fn label(check: &str) -> &str {
 
 /// Formats the findings as a table.
 #[must_use]
-pub fn findings(findings: &[Finding], style: Style) -> String {
+pub fn findings(findings: &[Finding], style: ColourStyle) -> String {
     let mut rows = Vec::new();
     for finding in findings {
         let Finding { check, verdict, message, fix } = finding;
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prints_one_line_per_check_with_fix_below() {
+    fn each_check_prints_one_line_with_fix_below() {
         let finding = |check, verdict, message: &str, fix: Option<&str>| Finding {
             check,
             verdict,
@@ -99,12 +99,12 @@ mod tests {
             finding("seeds", CheckVerdict::Skip, "no daemon", None),
         ];
         assert_eq!(
-            findings(&results, Style::Plain),
+            findings(&results, ColourStyle::Plain),
             "ok    daemon       answers\n\
              FAIL  client-port  belongs to \\u{1b}[2J\n\
              \x20                  fix: kill 7\n\
              skip  seeds        no daemon\n"
         );
-        assert!(findings(&results, Style::Colour).contains("\x1b[31mFAIL\x1b[0m"));
+        assert!(findings(&results, ColourStyle::Colour).contains("\x1b[31mFAIL\x1b[0m"));
     }
 }

@@ -1,28 +1,34 @@
 //! The output of `--explain`: each host's cost and its terms, or why the host is excluded.
 
-use super::names::Naming;
+use super::names::HostNamingMode;
 use super::table::{Alignment, Cell, Emphasis, format_rows};
-use super::{Style, units};
-use crate::facts::{Presence, recent_load};
+use super::{ColourStyle, units};
+use crate::facts::{UserPresence, recent_load};
 use crate::model::parse::hostlist::natural_order;
-use crate::scheduler::placement::{ClassicKey, Cost, Policy, Ranked, Ranking};
+use crate::scheduler::placement::{ClassicPolicySortKey, Cost, Policy, RankedHost, Ranking};
 
 /// Lists the eligible hosts best first, then the excluded ones, then the formula and the seed that reproduces the
 /// order.
 #[must_use]
-pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming, style: Style) -> String {
+pub fn ranking(
+    ranking: &Ranking<'_>,
+    policy: &Policy,
+    seed: u64,
+    naming: HostNamingMode,
+    style: ColourStyle,
+) -> String {
     let heading = |text: &str| Cell { text: text.to_owned(), emphasis: Emphasis::Heading };
     let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading).to_vec()];
     for (index, ranked) in ranking.eligible.iter().enumerate() {
-        let cap_note = reported_cores_if_capped(ranked)
+        let core_cap_note = reported_cores_if_capped(ranked)
             .map(|reported_cores| format!("; {reported_cores} cores capped at {} (8 times the median)", ranked.cores));
         let load_note = recent_load::explanation(ranked.host).map(|reason| format!("; {reason}"));
-        let notes: String = cap_note.into_iter().chain(load_note).collect();
+        let notes: String = core_cap_note.into_iter().chain(load_note).collect();
         rows.push(vec![
             (index + 1).to_string().into(),
             naming.format_host(ranked.host).into(),
             format_cost(&ranked.cost).into(),
-            (format_terms(ranked, policy) + &notes).into(),
+            (format_cost_terms(ranked, policy) + &notes).into(),
         ]);
     }
     let mut excluded: Vec<_> = ranking.excluded.iter().collect();
@@ -47,16 +53,16 @@ fn format_cost(cost: &Cost) -> String {
 }
 
 /// The formula with the host's values filled in.
-pub(super) fn format_terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
-    let Ranked { host, cost, cores } = ranked;
+pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> String {
+    let RankedHost { host, cost, cores } = ranked;
     let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::format_hundredths(load.into()));
     let load = reported_cores_if_capped(ranked)
         .map_or(load.clone(), |reported_cores| format!("{load} * {cores}/{reported_cores}"));
     let pending = units::format_hundredths(host.pending_hundredths.into());
-    let console_penalty = if Presence::is_avoided_at(host) { " + 1 (console in use)" } else { "" };
+    let console_penalty = if UserPresence::is_avoided_for_console_user(host) { " + 1 (console in use)" } else { "" };
     let memory = host.memory_available_mib;
     match *cost {
-        Cost::Balanced { crowding, scarcity } => {
+        Cost::Balanced { load_cost: crowding, memory_cost: scarcity } => {
             let gib =
                 memory.map_or("memory unknown: 1".to_owned(), |mib| format!("1 / {:.2}", f64::from(mib) / 1024.0));
             format!(
@@ -71,16 +77,16 @@ pub(super) fn format_terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
             let cpu = format!("cpu {cpu} from load {load} on {cores} cores");
             let memory = format!("mem {steps} from {} KiB", u64::from(memory.unwrap_or(0)) * 1024);
             match key {
-                ClassicKey::Cpu => cpu,
-                ClassicKey::Memory => memory,
-                ClassicKey::Both => format!("{cpu}; {memory}"),
+                ClassicPolicySortKey::Cpu => cpu,
+                ClassicPolicySortKey::Memory => memory,
+                ClassicPolicySortKey::Both => format!("{cpu}; {memory}"),
             }
         }
     }
 }
 
 /// The core count that a host reports, if it was capped.
-fn reported_cores_if_capped(ranked: &Ranked<'_>) -> Option<u32> {
+fn reported_cores_if_capped(ranked: &RankedHost<'_>) -> Option<u32> {
     ranked.host.cores.filter(|reported_cores| *reported_cores > ranked.cores)
 }
 
@@ -89,10 +95,10 @@ fn describe_policy(policy: &Policy) -> String {
     let tie_text = "are tied and ordered at random";
     match *policy {
         Policy::Balanced { delta } => {
-            let size_note = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
-            let size_note = if delta > 0.0 { size_note } else { "" };
+            let large_host_note = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
+            let large_host_note = if delta > 0.0 { large_host_note } else { "" };
             format!(
-                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {tie_text}.{size_note}"
+                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {tie_text}.{large_host_note}"
             )
         }
         Policy::Cpu { delta } => {
@@ -105,9 +111,9 @@ fn describe_policy(policy: &Policy) -> String {
         Policy::Random => format!("random: all hosts {tie_text}."),
         Policy::Classic { key, .. } => {
             let key = match key {
-                ClassicKey::Cpu => "cpu",
-                ClassicKey::Memory => "mem",
-                ClassicKey::Both => "floor(mem / (1 + cpu))",
+                ClassicPolicySortKey::Cpu => "cpu",
+                ClassicPolicySortKey::Memory => "mem",
+                ClassicPolicySortKey::Both => "floor(mem / (1 + cpu))",
             };
             format!("classic: {key}, as in PeerMon 1.1; lower is better; equal costs {tie_text}.")
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The most digits that are folded, which fit Slurm's 64-bit counter. Slurm turns a longer number into 2^64 - 1 unless
 /// its last digits are in brackets.
-const DIGITS_MAX: usize = 18;
+const NUMBER_SUFFIX_DIGITS_MAX: usize = 18;
 
 /// A name split before its trailing number. Slurm accepts nothing after a bracket, so no other number is folded.
 #[derive(Clone, Copy)]
@@ -17,12 +17,12 @@ impl<'a> NumberedName<'a> {
     /// Returns `None` if `name` does not end in a number.
     fn parse(name: &'a str) -> Option<Self> {
         let digit_count = name.len() - name.trim_end_matches(is_digit).len();
-        let (prefix, digits) = name.split_at(name.len() - digit_count.min(DIGITS_MAX));
+        let (prefix, digits) = name.split_at(name.len() - digit_count.min(NUMBER_SUFFIX_DIGITS_MAX));
         (!digits.is_empty()).then_some(Self { prefix, digits })
     }
 
     /// The width of the number, if it is zero-padded.
-    fn padding(&self) -> Option<usize> {
+    fn zero_padded_width(&self) -> Option<usize> {
         (self.digits.len() > 1 && self.digits.starts_with('0')).then_some(self.digits.len())
     }
 }
@@ -34,7 +34,7 @@ fn is_digit(character: char) -> bool {
 /// Folds `names` into one comma-separated line without duplicates. Numbers of different widths are kept apart, so that
 /// expanding the result gives exactly these names.
 #[must_use]
-pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+pub fn fold_host_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: BTreeSet<&str> = names.into_iter().collect();
     let mut folded = Vec::new();
     let mut groups: BTreeMap<&str, Vec<NumberedName<'_>>> = BTreeMap::new();
@@ -50,7 +50,7 @@ pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 
 /// One folded name for each width.
 fn fold_group(prefix: &str, names: &[NumberedName<'_>]) -> Vec<String> {
-    let widths: BTreeSet<usize> = names.iter().filter_map(NumberedName::padding).collect();
+    let widths: BTreeSet<usize> = names.iter().filter_map(NumberedName::zero_padded_width).collect();
     let mut by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
     for name in names {
         // 10 belongs with 01 to 09. Width 0 means unpadded.
@@ -98,11 +98,11 @@ mod tests {
 
     #[track_caller]
     fn assert_folds_to(names: &[&str], folded: &str) {
-        assert_eq!(fold(names.iter().copied()), folded, "{names:?}");
+        assert_eq!(fold_host_names(names.iter().copied()), folded, "{names:?}");
     }
 
     #[test]
-    fn numbers_fold_into_ranges() {
+    fn numbered_host_names_are_merged_into_ranges() {
         assert_folds_to(&[], "");
         assert_folds_to(&["node7"], "node7");
         assert_folds_to(&["node7", "node2", "node1", "node3"], "node[1-3,7]");
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_padded_numbers_keep_their_width() {
+    fn host_ranges_keep_zero_padding() {
         assert_folds_to(&["node01", "node02", "node09", "node10"], "node[01-02,09-10]");
         assert_folds_to(&["node1", "node01", "node001"], "node1,node01,node001");
         assert_folds_to(&["node01", "node99", "node100"], "node100,node[01,99]");
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn folds_only_trailing_numbers() {
+    fn host_ranges_use_only_trailing_numbers() {
         assert_folds_to(&["node1.a.edu", "node2.a.edu"], "node1.a.edu,node2.a.edu");
         assert_folds_to(&["node1-ib", "node2-ib", "n3"], "node1-ib,node2-ib,n3");
         assert_folds_to(&["rack1-n1", "rack1-n2", "rack2-n1"], "rack1-n[1-2],rack2-n1");
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn folds_last_digits_of_oversized_numbers() {
+    fn host_ranges_use_last_digits_of_oversized_numbers() {
         assert_folds_to(
             &["n99999999999999999999", "n99999999999999999998"],
             "n99[999999999999999998-999999999999999999]",
@@ -138,7 +138,7 @@ mod tests {
     }
 
     /// Expands a folded list as ClusterShell and Slurm do.
-    fn unfold(folded: &str) -> BTreeSet<String> {
+    fn expand_host_ranges(folded: &str) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         let mut rest = folded;
         while !rest.is_empty() {
@@ -171,13 +171,13 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1000))]
 
         #[test]
-        fn fold_round_trips(
+        fn host_ranges_expand_to_original_names(
             names in prop::collection::btree_set("[a-c]{0,1}[0-9]{0,3}-?[a-b]?[0-9]{0,2}(\\.[a-b][0-2])?", 0..40),
         ) {
             let names: BTreeSet<String> = names.into_iter().filter(|name| !name.is_empty()).collect();
-            let folded = fold(names.iter().map(String::as_str));
+            let folded = fold_host_names(names.iter().map(String::as_str));
             prop_assert_eq!(&BTreeSet::from_iter(crate::model::parse::hostlist::expand(&folded).unwrap_or_default()), &names);
-            prop_assert_eq!(unfold(&folded), names);
+            prop_assert_eq!(expand_host_ranges(&folded), names);
         }
     }
 }

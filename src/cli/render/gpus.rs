@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::table::{Alignment, Cell, Emphasis, format_rows};
-use super::{Style, units};
-use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusable, GpuVendor, Gpus, drain_of, is_isolated};
+use super::{ColourStyle, units};
+use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusableReason, GpuVendor, Gpus, drain_of, is_isolated};
 use crate::model::{HostState, HostView};
 
 /// The headings of [`GpuRow::cells`].
@@ -12,7 +12,7 @@ pub const HEADINGS: [&str; 11] =
     ["HOST", "GPU", "MODEL", "MEMORY", "UTIL", "TEMP", "STATE", "FOR", "USER", "WAITING", "NOTE"];
 
 /// Raised when a name or a meaning in the JSON changes.
-const SCHEMA: u32 = 1;
+const JSON_SCHEMA_VERSION: u32 = 1;
 
 /// One GPU or MIG instance. The field names are the JSON names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -50,15 +50,15 @@ pub struct GpuRow {
 /// The rows of `host`. Empty if it has no GPUs or is down.
 #[must_use]
 pub fn rows(host: &HostView) -> Vec<GpuRow> {
-    rows_where(host, |_| true)
+    rows_for_matching_gpus(host, |_| true)
 }
 
 /// The rows of those GPUs of `host` that `predicate` accepts.
 #[must_use]
-pub fn rows_where(host: &HostView, predicate: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
+pub fn rows_for_matching_gpus(host: &HostView, predicate: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
     let is_up = !matches!(host.state, HostState::Dead | HostState::Left);
-    let Gpus { trouble: fault, list } = Gpus::all_slots(host).filter(|_| is_up).unwrap_or_default();
-    let listed = list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusable::Integrated) && predicate(gpu));
+    let Gpus { trouble: fault, list } = Gpus::from_host_with_all_slots(host).filter(|_| is_up).unwrap_or_default();
+    let listed = list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated) && predicate(gpu));
     listed.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
 }
 
@@ -79,7 +79,7 @@ impl GpuRow {
         let (state, note) = match (fault, gpu.state(), unavailable_reason(host)) {
             (Some(DriverFault::Stuck), ..) => (GpuState::Failed, Some("driver not responding")),
             (Some(DriverFault::NeedsReboot), ..) => (GpuState::Failed, Some("driver upgraded; reboot needed")),
-            (None, GpuState::Unavailable, _) => (GpuState::Unavailable, gpu.unusable.map(GpuUnusable::as_str)),
+            (None, GpuState::Unavailable, _) => (GpuState::Unavailable, gpu.unusable.map(GpuUnusableReason::as_str)),
             (None, GpuState::Free, Some(reason)) => (GpuState::Unavailable, Some(reason)),
             (None, state, reason) => (state, reason.or(gpu.asleep.then_some("asleep"))),
         };
@@ -106,18 +106,18 @@ impl GpuRow {
     /// The printable ASCII text under each of [`HEADINGS`]: `-` if unknown, empty if there is nothing to show.
     #[must_use]
     pub fn cells(&self) -> [String; HEADINGS.len()] {
-        let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+        let text_or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let gib = |bytes: u64| format!("{:.1}", bytes as f64 / f64::from(1 << 30));
-        let used = or_dash(self.memory_used_bytes.map(gib));
+        let used = text_or_dash(self.memory_used_bytes.map(gib));
         [
             self.host.clone(),
             self.index.to_string(),
             self.model.clone(),
-            or_dash(self.memory_total_bytes.map(|total| format!("{used}/{} GiB", gib(total)))),
-            or_dash(self.utilization_percent.map(|percent| format!("{percent}%"))),
-            or_dash(self.temperature_celsius.map(|celsius| format!("{celsius} C"))),
+            text_or_dash(self.memory_total_bytes.map(|total| format!("{used}/{} GiB", gib(total)))),
+            text_or_dash(self.utilization_percent.map(|percent| format!("{percent}%"))),
+            text_or_dash(self.temperature_celsius.map(|celsius| format!("{celsius} C"))),
             self.state.as_str().to_owned(),
-            or_dash(self.state_seconds.map(units::format_duration)),
+            text_or_dash(self.state_seconds.map(units::format_duration)),
             self.user_names.join(","),
             self.host_waiting.filter(|count| *count > 0).map(|count| count.to_string()).unwrap_or_default(),
             self.note.unwrap_or_default().to_owned(),
@@ -127,7 +127,7 @@ impl GpuRow {
 
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
-pub fn table(rows: &[GpuRow], style: Style) -> String {
+pub fn table(rows: &[GpuRow], style: ColourStyle) -> String {
     if rows.is_empty() {
         return String::new();
     }
@@ -137,9 +137,13 @@ pub fn table(rows: &[GpuRow], style: Style) -> String {
     let heading = |column: &usize| Cell { text: HEADINGS[*column].to_owned(), emphasis: Emphasis::Heading };
     let mut cells: Vec<Vec<Cell>> = vec![columns.iter().map(heading).collect()];
     for (row, texts) in rows.iter().zip(&texts) {
-        let tone = |column: usize| if HEADINGS[column] == "STATE" { state_tone(row.state) } else { Emphasis::Plain };
+        let column_emphasis =
+            |column: usize| if HEADINGS[column] == "STATE" { state_emphasis(row.state) } else { Emphasis::Plain };
         cells.push(
-            columns.iter().map(|column| Cell { text: texts[*column].clone(), emphasis: tone(*column) }).collect(),
+            columns
+                .iter()
+                .map(|column| Cell { text: texts[*column].clone(), emphasis: column_emphasis(*column) })
+                .collect(),
         );
     }
     let alignment = |column: &usize| match HEADINGS[*column] {
@@ -149,7 +153,7 @@ pub fn table(rows: &[GpuRow], style: Style) -> String {
     format_rows(&cells, &columns.iter().map(alignment).collect::<Vec<_>>(), style)
 }
 
-fn state_tone(state: GpuState) -> Emphasis {
+fn state_emphasis(state: GpuState) -> Emphasis {
     match state {
         GpuState::Free => Emphasis::Plain,
         GpuState::Reserved | GpuState::Busy => Emphasis::Warning,
@@ -162,9 +166,10 @@ fn state_tone(state: GpuState) -> Emphasis {
 #[must_use]
 pub fn json(rows: &[GpuRow]) -> String {
     #[derive(Serialize)]
-    struct Listing<'a> {
+    struct GpuListJson<'a> {
         schema: u32,
         gpus: &'a [GpuRow],
     }
-    serde_json::to_string(&Listing { schema: SCHEMA, gpus: rows }).expect("plain data serialises") + "\n"
+    serde_json::to_string(&GpuListJson { schema: JSON_SCHEMA_VERSION, gpus: rows }).expect("plain data serialises")
+        + "\n"
 }

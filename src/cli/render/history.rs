@@ -1,21 +1,21 @@
 //! Formats history as sparklines, tables, JSON and CSV, and formats the event log. The caller supplies local times.
 
-use super::Style;
+use super::ColourStyle;
 use super::table::format_plain;
 use super::units;
 use crate::model::parse::hostlist::natural_order;
 use crate::model::{HistoryReply, HistorySpan, HostHistory, LabEvent, MetricSeries};
 
 /// The sparkline characters. The lowest is still visible.
-const SPARK_CHARS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
-const SPARK_CHARS_ASCII: [&str; 8] = ["_", ".", ".", "-", "-", "=", "=", "#"];
+const SPARKLINE_CHARS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
+const SPARKLINE_CHARS_ASCII: [&str; 8] = ["_", ".", ".", "-", "-", "=", "=", "#"];
 
 /// The maximum sparkline length and number of table rows.
 const SPARKLINE_LEN_MAX: usize = 60;
 const ROWS_MAX: usize = 24;
 
 /// The full-scale value of each metric. A load above the core count exceeds it.
-const FULL_PERCENT: u16 = 100;
+const FULL_SCALE_PERCENT: u16 = 100;
 
 /// Converts an age to a time of day.
 pub type TimeFormatter<'a> = &'a dyn Fn(u64) -> String;
@@ -33,7 +33,7 @@ fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
 
 /// The part of a span within the given number of seconds.
 #[must_use]
-pub fn trim_to_last(span: &HistorySpan, seconds: u64) -> HistorySpan {
+pub fn trim_to_last_seconds(span: &HistorySpan, seconds: u64) -> HistorySpan {
     let steps = seconds.saturating_sub(span.ended_seconds).div_ceil(u64::from(span.step_seconds.max(1))).max(1);
     let tail = |values: &Vec<Option<u16>>| values[values.len().saturating_sub(steps as usize)..].to_vec();
     let trim_series = |full_series: &MetricSeries| MetricSeries {
@@ -61,8 +61,8 @@ pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
         let max_value = peaks.iter().flatten().max().copied()?;
         let mean_values: Vec<u64> = series.mean.iter().flatten().map(|value| (*value).into()).collect();
         let (heading, unit) = heading_and_unit(&series.figure);
-        let full_scale = if unit.is_empty() { max_value.max(1) } else { FULL_PERCENT };
-        let spark_chars = if is_ascii { SPARK_CHARS_ASCII } else { SPARK_CHARS };
+        let full_scale = if unit.is_empty() { max_value.max(1) } else { FULL_SCALE_PERCENT };
+        let spark_chars = if is_ascii { SPARKLINE_CHARS_ASCII } else { SPARKLINE_CHARS };
         let to_spark_char = |value: Option<u16>| {
             value.map_or(" ", |value| {
                 spark_chars[usize::from(value.min(full_scale)) * (spark_chars.len() - 1) / usize::from(full_scale)]
@@ -146,7 +146,7 @@ pub fn format_events(events: &[LabEvent], format_time: TimeFormatter<'_>) -> Str
 #[must_use]
 pub fn format_past_snapshot(hosts: &[HostHistory]) -> String {
     let metrics = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
-    let has_metric = |metric: &str| hosts.iter().any(|host| first_mean(host, metric).is_some());
+    let has_metric = |metric: &str| hosts.iter().any(|host| first_mean_value(host, metric).is_some());
     let metrics: Vec<&str> = metrics.into_iter().filter(|metric| has_metric(metric)).collect();
     let mut rows = vec![vec!["NAME".to_owned(), "STATE".to_owned()]];
     rows[0].extend(metrics.iter().map(|metric| heading_and_unit(metric).0.to_owned()));
@@ -155,14 +155,15 @@ pub fn format_past_snapshot(hosts: &[HostHistory]) -> String {
     for host in hosts {
         let mut row = vec![host.name.to_string(), host.state.clone()];
         row.extend(metrics.iter().map(|metric| {
-            first_mean(host, metric).map_or("-".to_owned(), |value| format!("{value}{}", heading_and_unit(metric).1))
+            first_mean_value(host, metric)
+                .map_or("-".to_owned(), |value| format!("{value}{}", heading_and_unit(metric).1))
         }));
         rows.push(row);
     }
     format_plain(&rows)
 }
 
-fn first_mean(host: &HostHistory, metric: &str) -> Option<u16> {
+fn first_mean_value(host: &HostHistory, metric: &str) -> Option<u16> {
     host.recent.figures.iter().find(|series| series.figure == metric)?.mean.first().copied()?
 }
 
@@ -190,7 +191,7 @@ pub fn csv(span: &HistorySpan) -> String {
 
 /// Describes what the daemon's history does not cover, if anything.
 #[must_use]
-pub fn coverage_warning(history: &HistoryReply, seconds: u64) -> Option<String> {
+pub fn short_history_warning(history: &HistoryReply, seconds: u64) -> Option<String> {
     if history.without > 0 {
         return Some(format!("the history is full; {} hosts are not recorded", history.without));
     }
@@ -202,9 +203,9 @@ pub fn coverage_warning(history: &HistoryReply, seconds: u64) -> Option<String> 
 
 /// Whether output must be limited to ASCII.
 #[must_use]
-pub fn is_ascii(style: Style, locale: &str) -> bool {
+pub fn is_ascii(style: ColourStyle, locale: &str) -> bool {
     let is_utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");
-    style == Style::Plain && !is_utf8
+    style == ColourStyle::Plain && !is_utf8
 }
 
 #[cfg(test)]
@@ -228,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_host_shows_sparkline_table_and_events() {
+    fn dead_host_history_has_sparkline_table_and_events() {
         let (host_history, day) = sample_history();
         let event =
             LabEvent { ago_seconds: 9, name: "node7".parse().unwrap(), what: "dead".to_owned(), reason: String::new() };
@@ -236,7 +237,7 @@ mod tests {
         let expected = "node7: dead, last seen at -2\nLOAD      ▁ ▄█  mean 50 %, max 200 %\n\n\
                         TIME  LOAD   MAX\n-902  0 %    0 %\n-602  -      -\n-302  50 %   100 %\n-2    100 %  200 %\n\n-9  node7  dead\n";
         assert_eq!(text, expected);
-        assert_eq!(trim_to_last(&day, 400).figures[0].mean, [Some(50), Some(100)]);
+        assert_eq!(trim_to_last_seconds(&day, 400).figures[0].mean, [Some(50), Some(100)]);
     }
 
     #[test]
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn csv_has_a_line_for_each_step() {
+    fn history_csv_has_one_line_per_time_step() {
         let text = csv(&sample_history().1);
         assert_eq!(text, "seconds_ago,load_percent_mean,load_percent_max\n902,0,0\n602,,\n302,50,100\n2,100,200\n");
     }

@@ -1,8 +1,8 @@
 //! The details of one host, for `peermon show` and `top`.
 
 use super::table::{Alignment, Cell, Emphasis, cell, format_rows, severity_emphasis};
-use super::{Style, explain, gpus, units};
-use crate::facts::{DRAINED_UNTIL, FIELDS, Field, Problem, Section, Value};
+use super::{ColourStyle, explain, gpus, units};
+use crate::facts::{DRAINED_UNTIL_FIELD, FIELDS, Field, Problem, Section, Value};
 use crate::model::HostView;
 use crate::scheduler::placement::{Policy, Ranking};
 
@@ -25,7 +25,7 @@ pub fn host(
     ranking: &Ranking<'_>,
     policy: &Policy,
     format_date: fn(u64) -> String,
-    style: Style,
+    style: ColourStyle,
 ) -> String {
     let section = |title: &str, body: String| {
         let title = format_rows(
@@ -47,7 +47,7 @@ pub fn host(
     };
     let summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
-        + &row("Eligible", eligibility(host, ranking, policy).into());
+        + &row("Eligible", describe_eligibility(host, ranking, policy).into());
     let problem_row = |problem: Problem| {
         row(&problem.name, Cell { text: problem.message, emphasis: severity_emphasis(problem.severity) })
     };
@@ -76,15 +76,15 @@ fn state_cell(host: &HostView) -> Cell {
 fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) -> Option<Cell> {
     match field.value(host) {
         Value::Unknown => None,
-        Value::Number(unix_seconds) if field.name == DRAINED_UNTIL => Some(format_date(unix_seconds).into()),
+        Value::Number(unix_seconds) if field.name == DRAINED_UNTIL_FIELD => Some(format_date(unix_seconds).into()),
         Value::Number(_) if field.name.ends_with("_percent") => Some(format!("{}%", cell(field, host).text).into()),
         _ => Some(cell(field, host)).filter(|cell| !cell.text.is_empty()),
     }
 }
 
-fn eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
+fn describe_eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
     if let Some(index) = ranking.eligible.iter().position(|ranked| ranked.host.id == host.id) {
-        let terms = explain::format_terms(&ranking.eligible[index], policy);
+        let terms = explain::format_cost_terms(&ranking.eligible[index], policy);
         return format!(
             "yes, rank {} of {}: {}",
             index + 1,

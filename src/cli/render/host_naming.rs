@@ -6,12 +6,12 @@ use std::fmt;
 use std::net::IpAddr;
 
 use super::hostfile::HostfileFormat;
-use super::names::Naming;
+use super::names::HostNamingMode;
 use crate::model::{HostView, NodeId};
 
 /// This machine's view of host names.
 #[derive(Clone, Debug, Default)]
-pub struct NameContext {
+pub struct NameResolutionContext {
     /// Its own name. Every launcher treats that name as local, whatever the name service returns.
     pub local_name: String,
     /// The hosts that are this machine.
@@ -22,7 +22,7 @@ pub struct NameContext {
 
 /// Why a launcher might not reach a host by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum NameProblem {
+pub enum HostNameProblem {
     /// The launcher rejects the name or gives it another meaning.
     Unsupported,
     /// The launcher cannot distinguish the name from that of another chosen host.
@@ -37,7 +37,7 @@ pub enum NameProblem {
     LookupTimedOut,
 }
 
-impl fmt::Display for NameProblem {
+impl fmt::Display for HostNameProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unsupported => "the launcher does not accept this name",
@@ -52,15 +52,15 @@ impl fmt::Display for NameProblem {
 
 /// A host as it is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostEntry {
+pub struct HostfileEntry {
     /// The text for the file, or `None` if the format cannot express any address of the host.
     pub text: Option<String>,
     /// Why the plain name is not used.
-    pub problem: Option<NameProblem>,
+    pub problem: Option<HostNameProblem>,
 }
 
 /// Names that launchers always treat as the local host.
-const LOCAL_NAMES: [&str; 5] = ["localhost", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"];
+const LOOPBACK_NAMES: [&str; 5] = ["localhost", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"];
 
 /// Keywords of Open MPI's host files, which it rejects as names or reads as numbers (orte/util/hostfile; tested with
 /// 4.1.4).
@@ -115,55 +115,60 @@ pub fn host_entries(
     chosen: &[&HostView],
     known: &[HostView],
     format: HostfileFormat,
-    naming: Naming,
-    context: &NameContext,
-) -> Vec<HostEntry> {
+    naming: HostNamingMode,
+    context: &NameResolutionContext,
+) -> Vec<HostfileEntry> {
     let mut name_counts: BTreeMap<String, u32> = BTreeMap::new();
     for host in chosen {
         *name_counts.entry(normalized_name(name_of(host), format).to_ascii_lowercase()).or_default() += 1;
     }
-    let is_shared = |host: &HostView| name_counts[&normalized_name(name_of(host), format).to_ascii_lowercase()] > 1;
+    let has_duplicate_name =
+        |host: &HostView| name_counts[&normalized_name(name_of(host), format).to_ascii_lowercase()] > 1;
     let to_entry = |host: &&HostView| {
         let problem = match naming {
-            Naming::Addresses => None,
-            Naming::Names if is_shared(host) => syntax_problem(host, format).or(Some(NameProblem::Ambiguous)),
-            Naming::Names => syntax_problem(host, format).or_else(|| resolution_problem(host, known, format, context)),
+            HostNamingMode::Addresses => None,
+            HostNamingMode::Names if has_duplicate_name(host) => {
+                syntax_problem(host, format).or(Some(HostNameProblem::Ambiguous))
+            }
+            HostNamingMode::Names => {
+                syntax_problem(host, format).or_else(|| resolution_problem(host, known, format, context))
+            }
         };
-        let by_name = problem.is_none() || format == HostfileFormat::Slurm;
+        let use_host_name = problem.is_none() || format == HostfileFormat::Slurm;
         let text = match naming {
-            Naming::Names if by_name => Some(name_of(host).to_owned()),
-            Naming::Names => best_address_for(host, format),
-            Naming::Addresses => advertised_address_for(host, format),
+            HostNamingMode::Names if use_host_name => Some(name_of(host).to_owned()),
+            HostNamingMode::Names => best_address_for(host, format),
+            HostNamingMode::Addresses => advertised_address_for(host, format),
         };
-        HostEntry { text, problem }
+        HostfileEntry { text, problem }
     };
     chosen.iter().map(to_entry).collect()
 }
 
-fn syntax_problem(host: &HostView, format: HostfileFormat) -> Option<NameProblem> {
+fn syntax_problem(host: &HostView, format: HostfileFormat) -> Option<HostNameProblem> {
     let normalized = normalized_name(name_of(host), format);
     // Open MPI's node list encoding (regx) does not support underscores.
     let is_unsupported =
         format == HostfileFormat::OpenMpi && (OPEN_MPI_KEYWORDS.contains(&name_of(host)) || normalized.contains('_'));
-    is_unsupported.then_some(NameProblem::Unsupported)
+    is_unsupported.then_some(HostNameProblem::Unsupported)
 }
 
 fn resolution_problem(
     host: &HostView,
     known: &[HostView],
     format: HostfileFormat,
-    context: &NameContext,
-) -> Option<NameProblem> {
+    context: &NameResolutionContext,
+) -> Option<HostNameProblem> {
     let name = name_of(host);
     let same_name = |a: &str, b: &str| a.eq_ignore_ascii_case(b);
     let is_local_host = context.local_ids.contains(&host.id);
-    let is_loopback_name = LOCAL_NAMES.iter().any(|local| same_name(short_name(name), local))
+    let is_loopback_name = LOOPBACK_NAMES.iter().any(|local| same_name(short_name(name), local))
         || name.to_ascii_lowercase().ends_with(".localhost");
     if is_loopback_name && !host.address.is_loopback() {
-        return Some(NameProblem::MeansLocalHost);
+        return Some(HostNameProblem::MeansLocalHost);
     }
     if same_name(short_name(name), short_name(&context.local_name)) {
-        return (!is_local_host).then_some(NameProblem::MeansLocalHost);
+        return (!is_local_host).then_some(HostNameProblem::MeansLocalHost);
     }
     let is_host_address = |address: &IpAddr| host.address == *address || host.addresses.contains(address);
     let belongs_to_other_host = |address: &IpAddr| {
@@ -172,8 +177,8 @@ fn resolution_problem(
             .any(|other| other.id != host.id && (other.address == *address || other.addresses.contains(address)))
     };
     let check_resolution = |name: &str| match context.resolved.get(name).map(Vec::as_slice) {
-        None => Some(NameProblem::LookupTimedOut),
-        Some([]) => Some(NameProblem::Unresolved),
+        None => Some(HostNameProblem::LookupTimedOut),
+        Some([]) => Some(HostNameProblem::Unresolved),
         Some(addresses)
             if is_local_host && addresses.iter().all(|address| is_host_address(address) || address.is_loopback()) =>
         {
@@ -183,7 +188,8 @@ fn resolution_problem(
             let has_foreign_address = addresses
                 .iter()
                 .any(|address| !is_host_address(address) && (address.is_loopback() || belongs_to_other_host(address)));
-            (has_foreign_address || !addresses.iter().any(is_host_address)).then_some(NameProblem::ResolvesElsewhere)
+            (has_foreign_address || !addresses.iter().any(is_host_address))
+                .then_some(HostNameProblem::ResolvesElsewhere)
         }
     };
     check_resolution(name).or_else(|| check_resolution(normalized_name(name, format)))

@@ -10,24 +10,28 @@ use crate::facts::{Gpus, drain_of};
 use crate::model::HostView;
 
 /// The prefix of variable names, which avoids collisions.
-const PREFIX: &str = "peermon_";
+const VARIABLE_PREFIX: &str = "peermon_";
 
 /// Groups that are listed even when empty, so that a playbook can always refer to them.
 const FIXED_GROUPS: [&str; 9] =
     ["offered", "drained", "gpu", "gpu_free", "state_fresh", "state_late", "state_suspect", "state_left", "state_dead"];
 
 /// Ansible's JSON decoder takes keys with this prefix for type tags, and can reject the whole inventory over one.
-const RESERVED_PREFIX: &str = "__ansible";
+const ANSIBLE_RESERVED_PREFIX: &str = "__ansible";
 
 /// Whether `host` has a label, fact or path name that the inventory must omit.
 #[must_use]
 pub fn has_reserved_keys(host: &HostView) -> bool {
-    node(host).values().filter_map(Value::as_object).flat_map(Map::keys).any(|key| key.starts_with(RESERVED_PREFIX))
+    node(host)
+        .values()
+        .filter_map(Value::as_object)
+        .flat_map(Map::keys)
+        .any(|key| key.starts_with(ANSIBLE_RESERVED_PREFIX))
 }
 
 /// All hosts with their groups and variables.
 #[must_use]
-pub fn list(hosts: &[HostView]) -> String {
+pub fn format_inventory_json(hosts: &[HostView]) -> String {
     let mut groups: BTreeMap<String, Vec<&str>> = FIXED_GROUPS.map(|name| (name.to_owned(), Vec::new())).into();
     let mut sorted: Vec<&HostView> = hosts.iter().collect();
     sorted.sort_by_key(|host| &host.name);
@@ -50,19 +54,22 @@ pub fn host(host: Option<&HostView>) -> String {
 }
 
 fn variables(host: &HostView) -> Map<String, Value> {
-    node(host).into_iter().map(|(name, value)| (PREFIX.to_owned() + &name, mark_unsafe(value))).collect()
+    node(host)
+        .into_iter()
+        .map(|(name, value)| (VARIABLE_PREFIX.to_owned() + &name, mark_ansible_unsafe(value)))
+        .collect()
 }
 
 /// Marks text as unsafe (ansible.parsing.ajson). Ansible evaluates variables as templates, which can run commands, and
 /// drain reasons, labels and facts are untrusted.
-fn mark_unsafe(value: Value) -> Value {
+fn mark_ansible_unsafe(value: Value) -> Value {
     match value {
         Value::String(text) => json!({ "__ansible_unsafe": text }),
-        Value::Array(values) => values.into_iter().map(mark_unsafe).collect(),
+        Value::Array(values) => values.into_iter().map(mark_ansible_unsafe).collect(),
         Value::Object(members) => members
             .into_iter()
-            .filter(|(name, _)| !name.starts_with(RESERVED_PREFIX))
-            .map(|(name, value)| (name, mark_unsafe(value)))
+            .filter(|(name, _)| !name.starts_with(ANSIBLE_RESERVED_PREFIX))
+            .map(|(name, value)| (name, mark_ansible_unsafe(value)))
             .collect(),
         value => value,
     }

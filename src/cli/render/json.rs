@@ -5,11 +5,11 @@ use serde_json::{Map, json};
 
 use super::doctor::{CheckVerdict, Finding};
 use super::escape_to_ascii;
-use crate::facts::{DRAIN_REASON, FIELDS, Field, Value};
+use crate::facts::{DRAIN_REASON_FIELD, FIELDS, Field, Value};
 use crate::model::{DaemonStatus, HistoryReply, HostName, HostView, LabEvent};
 
 /// Incremented when a name or a meaning changes, but not when a name is added.
-const SCHEMA: u32 = 1;
+const JSON_SCHEMA_VERSION: u32 = 1;
 
 /// `{"schema":1,"self":NAME,"interval_seconds":T,"nodes":[…]}`, with nodes in the order of `hosts`. `self` is `null` if
 /// the daemon's own host is not in its table.
@@ -21,12 +21,13 @@ pub fn hosts(local_name: Option<&HostName>, interval_hundredths: u32, hosts: &[&
     let (local_name, interval) =
         (json!(local_name.map(HostName::as_str)), json!(hundredths_to_seconds(interval_hundredths.into())));
     let mut out =
-        format!(r#"{{"schema":{SCHEMA},"self":{local_name},"interval_seconds":{interval},"nodes":["#).into_bytes();
+        format!(r#"{{"schema":{JSON_SCHEMA_VERSION},"self":{local_name},"interval_seconds":{interval},"nodes":["#)
+            .into_bytes();
     for (index, host) in hosts.iter().enumerate() {
         out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
         for (key, field) in keys.iter().zip(fields) {
             out.extend_from_slice(key.as_bytes());
-            serde_json::to_writer(&mut out, &FieldObject { field, host }).expect("every map key is a string");
+            serde_json::to_writer(&mut out, &FieldValueJson { field, host }).expect("every map key is a string");
         }
         out.push(b'}');
     }
@@ -38,24 +39,24 @@ pub fn hosts(local_name: Option<&HostName>, interval_hundredths: u32, hosts: &[&
 #[must_use]
 pub fn status(status: &DaemonStatus) -> String {
     #[derive(serde::Serialize)]
-    struct StatusObject<'a> {
+    struct StatusJson<'a> {
         schema: u32,
         #[serde(flatten)]
         status: &'a DaemonStatus,
     }
-    to_json_line(&StatusObject { schema: SCHEMA, status })
+    to_json_line(&StatusJson { schema: JSON_SCHEMA_VERSION, status })
 }
 
 /// The result of a history query.
 #[must_use]
 pub fn history(history: &HistoryReply) -> String {
     #[derive(serde::Serialize)]
-    struct HistoryObject<'a> {
+    struct HistoryJson<'a> {
         schema: u32,
         #[serde(flatten)]
         past: &'a HistoryReply,
     }
-    to_json_line(&HistoryObject { schema: SCHEMA, past: history })
+    to_json_line(&HistoryJson { schema: JSON_SCHEMA_VERSION, past: history })
 }
 
 /// One line of `peermon events --follow --json`.
@@ -68,7 +69,7 @@ pub fn event(time: &str, event: &LabEvent) -> String {
         #[serde(flatten)]
         event: &'a LabEvent,
     }
-    to_json_line(&EventObject { schema: SCHEMA, time, event })
+    to_json_line(&EventObject { schema: JSON_SCHEMA_VERSION, time, event })
 }
 
 /// The output of `peermon doctor --json`: `{"schema":1,"self":NAME,"ok":…,"checks":[…]}`. `ok` is false if a check
@@ -76,21 +77,21 @@ pub fn event(time: &str, event: &LabEvent) -> String {
 #[must_use]
 pub fn findings(local_name: Option<&HostName>, findings: &[Finding]) -> String {
     #[derive(serde::Serialize)]
-    struct CheckupObject<'a> {
+    struct DoctorReportJson<'a> {
         schema: u32,
         #[serde(rename = "self")]
         own: Option<&'a str>,
         ok: bool,
-        checks: Vec<CheckObject<'a>>,
+        checks: Vec<DoctorCheckJson<'a>>,
     }
     #[derive(serde::Serialize)]
-    struct CheckObject<'a> {
+    struct DoctorCheckJson<'a> {
         check: &'a str,
         verdict: &'a str,
         says: String,
         fix: Option<String>,
     }
-    let checks = findings.iter().map(|finding| CheckObject {
+    let checks = findings.iter().map(|finding| DoctorCheckJson {
         check: finding.check,
         verdict: finding.verdict.as_str(),
         says: escape_to_ascii(&finding.message),
@@ -98,20 +99,20 @@ pub fn findings(local_name: Option<&HostName>, findings: &[Finding]) -> String {
     });
     let checks = checks.collect();
     let ok = findings.iter().all(|finding| finding.verdict != CheckVerdict::Fail);
-    to_json_line(&CheckupObject { schema: SCHEMA, own: local_name.map(HostName::as_str), ok, checks })
+    to_json_line(&DoctorReportJson { schema: JSON_SCHEMA_VERSION, own: local_name.map(HostName::as_str), ok, checks })
 }
 
 /// A host, as an object with these members.
-struct NodeObject<'a> {
+struct HostJson<'a> {
     host: &'a HostView,
     fields: &'a [Field],
 }
 
-impl Serialize for NodeObject<'_> {
+impl Serialize for HostJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_map(Some(self.fields.len()))?;
         for field in self.fields {
-            object.serialize_entry(field.name, &FieldObject { field, host: self.host })?;
+            object.serialize_entry(field.name, &FieldValueJson { field, host: self.host })?;
         }
         object.end()
     }
@@ -120,24 +121,24 @@ impl Serialize for NodeObject<'_> {
 /// One host with all its fields.
 #[must_use]
 pub fn node(host: &HostView) -> Map<String, serde_json::Value> {
-    match serde_json::to_value(NodeObject { host, fields: &FIELDS }) {
+    match serde_json::to_value(HostJson { host, fields: &FIELDS }) {
         Ok(serde_json::Value::Object(node)) => node,
         _ => Map::new(),
     }
 }
 
 /// A host's value for a field.
-struct FieldObject<'a> {
+struct FieldValueJson<'a> {
     field: &'a Field,
     host: &'a HostView,
 }
 
-impl Serialize for FieldObject<'_> {
+impl Serialize for FieldValueJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match (self.field.value(self.host), self.field.unit.scale()) {
             (Value::Unknown, _) => serializer.serialize_unit(),
             // A reason may be in any script. Control characters were rejected when it was decoded.
-            (Value::Text(text), _) if self.field.name == DRAIN_REASON => serializer.serialize_str(&text),
+            (Value::Text(text), _) if self.field.name == DRAIN_REASON_FIELD => serializer.serialize_str(&text),
             (Value::Text(text), _) => serializer.serialize_str(&escape_to_ascii(&text)),
             (Value::TextList(texts), _) => serializer.collect_seq(texts),
             (Value::Labels(labels), _) => {

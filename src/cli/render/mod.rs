@@ -27,7 +27,7 @@ pub mod versions;
 
 /// Whether output uses colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Style {
+pub enum ColourStyle {
     /// For files and pipes, and if `NO_COLOR` is set.
     Plain,
     /// For terminals.
@@ -51,10 +51,10 @@ pub fn escape_to_ascii(text: &str) -> String {
 /// Makes untrusted `text` one line, without characters that control a terminal or reorder text. Letters of all scripts
 /// are kept.
 #[must_use]
-pub fn one_line(text: &str) -> String {
+pub fn escape_to_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() || is_format_char(character) {
+        if character.is_control() || is_unicode_format_char(character) {
             line.extend(character.escape_default())
         } else {
             line.push(character)
@@ -64,19 +64,19 @@ pub fn one_line(text: &str) -> String {
 }
 
 /// Invisible characters, including the bidirectional controls (Unicode, annex 9).
-fn is_format_char(character: char) -> bool {
+fn is_unicode_format_char(character: char) -> bool {
     matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// The longest line that includes untrusted text: four terminal lines, so that it cannot push the program's own output
 /// off the screen.
-pub const UNTRUSTED_LINE_MAX: usize = 300;
+pub const UNTRUSTED_LINE_CHARS_MAX: usize = 300;
 
 /// Truncates untrusted text to one line of at most `max_chars` characters.
 #[must_use]
 pub fn excerpt(text: &str, max_chars: usize) -> String {
     const ELLIPSIS: &str = "...";
-    let line = one_line(text);
+    let line = escape_to_one_line(text);
     match line.char_indices().nth(max_chars) {
         None => line,
         Some(_) => line.chars().take(max_chars.saturating_sub(ELLIPSIS.len())).chain(ELLIPSIS.chars()).collect(),
@@ -89,11 +89,14 @@ mod tests {
 
     #[test]
     fn untrusted_text_is_escaped_and_truncated() {
-        assert_eq!(one_line("Größe\n\u{202e}gnp.x\u{2069}\u{1b}[2J"), "Größe\\n\\u{202e}gnp.x\\u{2069}\\u{1b}[2J");
+        assert_eq!(
+            escape_to_one_line("Größe\n\u{202e}gnp.x\u{2069}\u{1b}[2J"),
+            "Größe\\n\\u{202e}gnp.x\\u{2069}\\u{1b}[2J"
+        );
         assert_eq!(excerpt("größer", 6), "größer");
         assert_eq!(excerpt("größere", 6), "grö...");
         // Escapes count at their full length.
-        assert_eq!(excerpt(&"\u{202e}".repeat(100), UNTRUSTED_LINE_MAX).len(), UNTRUSTED_LINE_MAX);
+        assert_eq!(excerpt(&"\u{202e}".repeat(100), UNTRUSTED_LINE_CHARS_MAX).len(), UNTRUSTED_LINE_CHARS_MAX);
     }
 
     #[test]

@@ -3,12 +3,12 @@
 
 use std::borrow::Borrow;
 
-use super::one_line;
+use super::escape_to_one_line;
 use crate::facts::{Problem, Severity};
 use crate::model::HostName;
 
 /// Maximum entries in each list, since the line may be sent as a phone alert.
-const LISTED_MAX: usize = 5;
+const LISTED_HOSTS_MAX: usize = 5;
 
 /// A plugin state. Its number is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ pub enum MonitoringFormat {
 
 /// A host count and its thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CountedHosts {
+pub struct HostCountCheck {
     label: &'static str,
     count: usize,
     total: usize,
@@ -45,7 +45,7 @@ pub struct CountedHosts {
     critical_threshold: usize,
 }
 
-impl CountedHosts {
+impl HostCountCheck {
     /// Counts live hosts among the known ones. A twentieth may be down, and in a small network one down host is only a
     /// warning.
     #[must_use]
@@ -106,8 +106,8 @@ impl CountedHosts {
 }
 
 fn format_list(heading: &str, entries: &[impl Borrow<str>]) -> String {
-    let listed = entries[..entries.len().min(LISTED_MAX)].join(", ");
-    match entries.len().saturating_sub(LISTED_MAX) {
+    let listed = entries[..entries.len().min(LISTED_HOSTS_MAX)].join(", ");
+    match entries.len().saturating_sub(LISTED_HOSTS_MAX) {
         _ if entries.is_empty() => String::new(),
         0 => format!("; {heading}: {listed}"),
         remaining => format!("; {heading}: {listed} and {remaining} more"),
@@ -123,7 +123,7 @@ pub fn format_status_line(
     perf_data: Option<&str>,
 ) -> String {
     // This character starts the performance data.
-    let text = one_line(text).replace('|', "/");
+    let text = escape_to_one_line(text).replace('|', "/");
     match format {
         MonitoringFormat::Nagios => {
             let perf_data = perf_data.map(|perf_data| format!("|{perf_data}")).unwrap_or_default();
@@ -138,8 +138,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thresholds_scale_with_host_count() {
-        let state = |count, total| CountedHosts::for_liveness(count, total).state();
+    fn alert_thresholds_scale_with_host_count() {
+        let state = |count, total| HostCountCheck::for_liveness(count, total).state();
         for (count, total, expected) in [
             (1, 1, MonitoringState::Ok),
             (3, 4, MonitoringState::Warning),
@@ -150,12 +150,12 @@ mod tests {
         ] {
             assert_eq!(state(count, total), expected, "{count} of {total}");
         }
-        assert_eq!(CountedHosts::for_availability(1, 9, 2).state(), MonitoringState::Critical);
+        assert_eq!(HostCountCheck::for_availability(1, 9, 2).state(), MonitoringState::Critical);
     }
 
     #[test]
     fn formats_nagios_and_checkmk_lines() {
-        let hosts = CountedHosts::for_liveness(98, 100);
+        let hosts = HostCountCheck::for_liveness(98, 100);
         assert_eq!(
             hosts.format_line(MonitoringFormat::Nagios, hosts.state(), &["node7", "node9"], &[]),
             "PEERMON OK - 98 of 100 hosts fresh; down: node7, node9|fresh=98;95:;90:;0;100\n"

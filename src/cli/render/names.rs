@@ -4,14 +4,14 @@ use crate::model::HostView;
 
 /// How a host is identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Naming {
+pub enum HostNamingMode {
     /// Its name.
     Names,
     /// Its advertised address (`-I`).
     Addresses,
 }
 
-impl Naming {
+impl HostNamingMode {
     /// The name or address of `host`.
     #[must_use]
     pub fn format_host(self, host: &HostView) -> String {
@@ -24,6 +24,6 @@ impl Naming {
 
 /// Formats `hosts`, one per line.
 #[must_use]
-pub fn hosts(hosts: &[&HostView], naming: Naming) -> String {
+pub fn hosts(hosts: &[&HostView], naming: HostNamingMode) -> String {
     hosts.iter().map(|host| naming.format_host(host) + "\n").collect()
 }

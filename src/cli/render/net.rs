@@ -1,11 +1,11 @@
 //! `peermon net status`: the hosts of a private network.
 
-use super::Style;
+use super::ColourStyle;
 use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{escape_to_ascii, excerpt, units};
 
 /// Longer version strings are truncated.
-const VERSION_MAX: usize = 40;
+const VERSION_CHARS_MAX: usize = 40;
 
 /// The state of a deployed host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub enum DeployState {
 
 /// One row of the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NetRow {
+pub struct DeploymentStatusRow {
     /// The ssh destination.
     pub host: String,
     /// The host's state.
@@ -37,10 +37,10 @@ pub struct NetRow {
 
 /// Formats the table.
 #[must_use]
-pub fn format_table(rows: &[NetRow], style: Style) -> String {
+pub fn format_table(rows: &[DeploymentStatusRow], style: ColourStyle) -> String {
     let header = ["HOST", "STATE", "VERSION", "UP", "DETAILS"];
     let header = header.map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading }).to_vec();
-    let cells = |row: &NetRow| {
+    let cells = |row: &DeploymentStatusRow| {
         let (text, tone) = match row.state {
             DeployState::Up => ("up", Emphasis::Plain),
             DeployState::Isolated => ("up", Emphasis::Warning),
@@ -51,7 +51,7 @@ pub fn format_table(rows: &[NetRow], style: Style) -> String {
         vec![
             Cell::from(row.host.clone()),
             Cell { text: text.to_owned(), emphasis: tone },
-            Cell::from(excerpt(&escape_to_ascii(row.version.as_deref().unwrap_or_default()), VERSION_MAX)),
+            Cell::from(excerpt(&escape_to_ascii(row.version.as_deref().unwrap_or_default()), VERSION_CHARS_MAX)),
             Cell::from(uptime.unwrap_or_default()),
             Cell::from(escape_to_ascii(&row.details)),
         ]
@@ -65,8 +65,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prints_one_escaped_line_per_host() {
-        let row = |host: &str, state, up_seconds: Option<u64>, details: &str| NetRow {
+    fn status_table_has_one_escaped_line_per_host() {
+        let row = |host: &str, state, up_seconds: Option<u64>, details: &str| DeploymentStatusRow {
             host: host.to_owned(),
             state,
             version: up_seconds.map(|_| "2.0.0".to_owned()),
@@ -82,6 +82,6 @@ mod tests {
                         node1      up     2.0.0    1 min 5 s  sees 2 hosts\n\
                         ada@node2  ?                          ssh: \\u{1b}[31m\n\
                         node3      down\n";
-        assert_eq!(format_table(&rows, Style::Plain), expected);
+        assert_eq!(format_table(&rows, ColourStyle::Plain), expected);
     }
 }

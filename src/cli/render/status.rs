@@ -1,7 +1,7 @@
 //! The text of `peermon query --status`: problems and their fixes first, then the counters.
 
 use super::table::{Alignment, Cell, Emphasis, format_rows};
-use super::{Style, escape_to_ascii, units};
+use super::{ColourStyle, escape_to_ascii, units};
 use crate::model::{DaemonStatus, RejectCount, StateCounts};
 
 /// The commands that secure a network which has no cluster key.
@@ -19,7 +19,7 @@ pub fn status(
     status: &DaemonStatus,
     key_setup: &KeySetupCommands,
     explain: impl Fn(&str) -> Option<&'static str>,
-    style: Style,
+    style: ColourStyle,
 ) -> String {
     let mut rows = vec![row(
         &format!("{}:", status.name),
@@ -51,7 +51,7 @@ pub fn status(
         ),
     ));
     rows.push(row("hosts", &format_state_counts(status.hosts)));
-    rows.push(row("last heard", &last_contact(status)));
+    rows.push(row("last heard", &describe_last_contact(status)));
     let traffic = |datagrams: u64, bytes: u64| format!("{datagrams} datagrams, {}", units::format_bytes(bytes));
     rows.push(row("received", &traffic(status.datagrams_in, status.bytes_in)));
     rows.push(row("sent", &traffic(status.datagrams_out, status.bytes_out)));
@@ -76,7 +76,7 @@ pub fn status(
             &format!("{} lines dropped because the log output was blocked", status.log_lines_dropped),
         ));
     }
-    rows.extend(reject_rows(&status.rejects, explain));
+    rows.extend(rejected_datagram_rows(&status.rejects, explain));
     format_rows(&rows, &[Alignment::Left, Alignment::Left], style)
 }
 
@@ -127,7 +127,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
     if status.isolated && status.waits_for.is_none() {
         warnings.push(StatusWarning {
             name: "ISOLATED",
-            message: format!("no contact with peers (last heard: {}); the host list is going stale.", last_contact(status)),
+            message: format!("no contact with peers (last heard: {}); the host list is going stale.", describe_last_contact(status)),
             hint: "Check that the UDP ports are open, that the key and network name match, and that machines.txt lists a running host. Peers send this host no work until it hears from them.",
         });
     }
@@ -174,12 +174,12 @@ fn format_state_counts(counts: StateCounts) -> String {
     format!("{fresh} up, {late} late, {suspect} suspect, {left} left, {dead} dead")
 }
 
-fn last_contact(status: &DaemonStatus) -> String {
+fn describe_last_contact(status: &DaemonStatus) -> String {
     let format_ago = |hundredths| format!("{} ago", units::format_age(hundredths));
     status.last_heard_hundredths.map_or("never".to_owned(), format_ago)
 }
 
-fn reject_rows(rejects: &[RejectCount], explain: impl Fn(&str) -> Option<&'static str>) -> Vec<Vec<Cell>> {
+fn rejected_datagram_rows(rejects: &[RejectCount], explain: impl Fn(&str) -> Option<&'static str>) -> Vec<Vec<Cell>> {
     if rejects.is_empty() {
         return vec![row("refused", "nothing")];
     }

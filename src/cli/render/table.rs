@@ -3,17 +3,17 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::fold::fold;
-use super::names::Naming;
-use super::{Style, csv, units};
+use super::fold::fold_host_names;
+use super::names::HostNamingMode;
+use super::{ColourStyle, csv, units};
 use crate::facts::{FIELDS, Field, Gpus, Severity, Unit, Value, custom_text_of, drain_of};
 use crate::model::{HostState, HostView};
 
 /// The selected columns, or the defaults for these `hosts`. With `-I`, addresses replace names.
 #[must_use]
-pub fn columns(selected: &[Field], naming: Naming, hosts: &[HostView]) -> Vec<Field> {
+pub fn columns(selected: &[Field], naming: HostNamingMode, hosts: &[HostView]) -> Vec<Field> {
     let mut columns = if selected.is_empty() { default_columns(hosts) } else { selected.to_vec() };
-    if naming == Naming::Addresses {
+    if naming == HostNamingMode::Addresses {
         columns.iter_mut().filter(|field| field.name == Field::NAME.name).for_each(|field| *field = Field::ADDRESS);
     }
     columns
@@ -28,19 +28,19 @@ fn default_columns(hosts: &[HostView]) -> Vec<Field> {
     };
     let has_values =
         |field: &Field| field.is_conditional_column && hosts.iter().any(|host| is_nonzero(field.value(host)));
-    let occasional: Vec<Field> = FIELDS.iter().filter(|field| has_values(field)).copied().collect();
+    let optional_columns: Vec<Field> = FIELDS.iter().filter(|field| has_values(field)).copied().collect();
     let mut columns: Vec<Field> = FIELDS.iter().filter(|field| field.is_default_column).copied().collect();
-    columns.truncate(columns.len() - occasional.len());
-    columns.extend(occasional);
+    columns.truncate(columns.len() - optional_columns.len());
+    columns.extend(optional_columns);
     columns
 }
 
 /// Space between columns.
-const GAP: &str = "  ";
+const COLUMN_GAP: &str = "  ";
 
 /// Formats these columns of `hosts`, in the given order.
 #[must_use]
-pub fn hosts(hosts: &[&HostView], fields: &[Field], style: Style) -> String {
+pub fn hosts(hosts: &[&HostView], fields: &[Field], style: ColourStyle) -> String {
     let rows = hosts.iter().map(|host| fields.iter().map(|field| cell(field, host)).collect());
     let header =
         fields.iter().map(|field| Cell { text: field.heading.to_owned(), emphasis: Emphasis::Heading }).collect();
@@ -51,7 +51,7 @@ pub fn hosts(hosts: &[&HostView], fields: &[Field], style: Style) -> String {
 
 /// One line for each state with the hosts in it, as `sinfo` prints.
 #[must_use]
-pub fn by_state(hosts: &[HostView], style: Style) -> String {
+pub fn format_hosts_by_state(hosts: &[HostView], style: ColourStyle) -> String {
     let mut groups: BTreeMap<String, Vec<&HostView>> = BTreeMap::new();
     for host in hosts {
         groups.entry(state_cell(host).text).or_default().push(host);
@@ -59,7 +59,7 @@ pub fn by_state(hosts: &[HostView], style: Style) -> String {
     let header = ["STATE", "HOSTS", "NODELIST"].map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading });
     let mut rows = vec![header.to_vec()];
     for group in groups.values() {
-        let names = fold(group.iter().map(|host| host.name.as_str()));
+        let names = fold_host_names(group.iter().map(|host| host.name.as_str()));
         rows.push(vec![state_cell(group[0]), group.len().to_string().into(), names.into()]);
     }
     format_rows(&rows, &[Alignment::Left, Alignment::Right, Alignment::Left], style)
@@ -114,11 +114,11 @@ impl From<String> for Cell {
 pub fn format_plain(rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<Cell>> = rows.iter().map(|row| row.iter().cloned().map(Cell::from).collect()).collect();
     let alignments = vec![Alignment::Left; rows.first().map_or(0, Vec::len)];
-    format_rows(&rows, &alignments, Style::Plain)
+    format_rows(&rows, &alignments, ColourStyle::Plain)
 }
 
 /// Aligns rows of cells in columns, without trailing spaces.
-pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: Style) -> String {
+pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: ColourStyle) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..alignments.len()).map(width).collect();
     let mut text = String::new();
@@ -138,20 +138,20 @@ pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: S
             } else {
                 pending_spaces += before;
             }
-            pending_spaces += after + GAP.len();
+            pending_spaces += after + COLUMN_GAP.len();
         }
         text.push('\n');
     }
     text
 }
 
-fn styled_text(cell: &Cell, style: Style) -> Cow<'_, str> {
+fn styled_text(cell: &Cell, style: ColourStyle) -> Cow<'_, str> {
     let code = match (style, cell.emphasis) {
-        (Style::Plain, _) | (Style::Colour, Emphasis::Plain) => return Cow::Borrowed(&cell.text),
-        (Style::Colour, Emphasis::Heading) => 1,
-        (Style::Colour, Emphasis::Dim) => 2,
-        (Style::Colour, Emphasis::Warning) => 33,
-        (Style::Colour, Emphasis::Error) => 31,
+        (ColourStyle::Plain, _) | (ColourStyle::Colour, Emphasis::Plain) => return Cow::Borrowed(&cell.text),
+        (ColourStyle::Colour, Emphasis::Heading) => 1,
+        (ColourStyle::Colour, Emphasis::Dim) => 2,
+        (ColourStyle::Colour, Emphasis::Warning) => 33,
+        (ColourStyle::Colour, Emphasis::Error) => 31,
     };
     format!("\x1b[{code}m{}\x1b[0m", cell.text).into()
 }
@@ -194,7 +194,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
         Value::Amounts(amounts) => csv::format_amounts(amounts, |bytes| units::format_bytes(bytes).replace(' ', "")),
         Value::Devices(_) => format_gpu_counts(host),
         Value::Text(_) | Value::TextList(_) | Value::Labels(_) => csv::cell(field, host),
-        Value::Facts(_) => custom_text_of(host).iter().map(csv::format_fact).collect::<Vec<_>>().join(" "),
+        Value::Facts(_) => custom_text_of(host).iter().map(csv::format_custom_metric).collect::<Vec<_>>().join(" "),
     };
     text.into()
 }
@@ -203,7 +203,9 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
 fn format_gpu_counts(host: &HostView) -> String {
     match Gpus::from_host(host) {
         None => "?".to_owned(),
-        Some(gpus) if gpus.list.is_empty() => Gpus::failure(host).map_or_else(String::new, |_| "failed".to_owned()),
+        Some(gpus) if gpus.list.is_empty() => {
+            Gpus::failure_message(host).map_or_else(String::new, |_| "failed".to_owned())
+        }
         Some(Gpus { trouble: Some(fault), .. }) => fault.as_str().to_owned(),
         Some(gpus) => {
             let free = gpus.free_count().map_or("?".to_owned(), |free| free.to_string());

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_values_in_suitable_units() {
+    fn sizes_and_durations_use_readable_units() {
         assert_eq!([0, 7, 120, 12_345].map(format_hundredths), ["0.00", "0.07", "1.20", "123.45"]);
         assert_eq!(
             [0, 7, 512, 1023, 1024, 6042, 131_072, 1_048_575, 1_572_864, u32::MAX].map(format_mib),

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::fold::fold;
+use super::fold::fold_host_names;
 use super::table::format_plain;
 use crate::model::HostView;
 
@@ -44,7 +44,7 @@ fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
 pub fn table(versions: &[RunningVersion]) -> String {
     let mut rows = vec![["VERSION", "HOSTS", ""].map(str::to_owned).to_vec()];
     rows.extend(versions.iter().map(|version| {
-        let names = fold(version.hosts.iter().map(String::as_str));
+        let names = fold_host_names(version.hosts.iter().map(String::as_str));
         vec![version.software.clone(), version.hosts.len().to_string(), names]
     }));
     format_plain(&rows)

@@ -5,41 +5,41 @@ use crate::model::{HashLink, OriginProof, Report, SessionId};
 
 /// The number of links after the anchor. When they run out, the host publishes new metadata with a new chain. A longer
 /// chain means fewer metadata updates, but a new peer needs half this many hashes on average to verify it.
-pub const CHAIN_LINKS: u32 = 1_024;
+pub const HASH_CHAIN_LENGTH: u32 = 1_024;
 
 /// A host's own chain.
 #[derive(Clone, Debug)]
 pub struct HashChain {
     /// The report sequence number of the first link.
-    base: u32,
+    first_sequence: u32,
     links: Vec<HashLink>,
 }
 
 impl HashChain {
     /// Creates the chain for reports above `base` in this incarnation. No link is shared between incarnations.
     #[must_use]
-    pub fn new(keys: &SessionKeys, incarnation: u64, base: u32) -> Self {
-        let context = [&incarnation.to_be_bytes()[..], &base.to_be_bytes()].concat();
+    pub fn new(keys: &SessionKeys, incarnation: u64, first_sequence: u32) -> Self {
+        let context = [&incarnation.to_be_bytes()[..], &first_sequence.to_be_bytes()].concat();
         let mut link = truncate_hash(&keys.derive(b"peermon chain 1", &context));
         let mut links = vec![link];
-        for index in (0..u64::from(CHAIN_LINKS)).rev() {
-            link = previous_link(keys.session(), u64::from(base) + index + 1, &link);
+        for index in (0..u64::from(HASH_CHAIN_LENGTH)).rev() {
+            link = previous_link(keys.session(), u64::from(first_sequence) + index + 1, &link);
             links.push(link);
         }
         links.reverse();
-        Self { base, links }
+        Self { first_sequence, links }
     }
 
     /// The anchor published in the metadata: its sequence number and link.
     #[must_use]
     pub fn anchor(&self) -> (u32, HashLink) {
-        (self.base, self.links[0])
+        (self.first_sequence, self.links[0])
     }
 
     /// The link that report `sequence` discloses, and the next link. `None` if the chain is exhausted.
     #[must_use]
-    pub fn links_for(&self, sequence: u32) -> Option<(HashLink, HashLink)> {
-        let index = sequence.checked_sub(self.base).filter(|index| *index > 0)? as usize;
+    pub fn links_for_sequence(&self, sequence: u32) -> Option<(HashLink, HashLink)> {
+        let index = sequence.checked_sub(self.first_sequence).filter(|index| *index > 0)? as usize;
         // The last link is reserved for the departure.
         let next = self.links.get(index + 1).filter(|_| index + 2 < self.links.len())?;
         Some((self.links[index], *next))
@@ -48,20 +48,20 @@ impl HashChain {
     /// The last link.
     #[must_use]
     pub fn last_link(&self) -> HashLink {
-        self.links[CHAIN_LINKS as usize]
+        self.links[HASH_CHAIN_LENGTH as usize]
     }
 }
 
 /// The latest link that a host has disclosed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DisclosedLink {
+pub struct PublishedHashLink {
     /// The sequence number of the report that disclosed it.
     pub sequence: u32,
     /// The link.
     pub link: HashLink,
 }
 
-impl DisclosedLink {
+impl PublishedHashLink {
     /// The anchor in a host's metadata.
     #[must_use]
     pub fn from_anchor(signed: &OriginProof) -> Self {
@@ -72,7 +72,7 @@ impl DisclosedLink {
     #[must_use]
     pub fn distance(&self, sequence: u64) -> Option<u32> {
         let distance = sequence.checked_sub(self.sequence.into())?;
-        u32::try_from(distance).ok().filter(|distance| *distance <= CHAIN_LINKS)
+        u32::try_from(distance).ok().filter(|distance| *distance <= HASH_CHAIN_LENGTH)
     }
 
     /// Verifies that `link` belongs to `sequence` in the chain of `session`. If so, returns the link that follows this
@@ -114,24 +114,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disclosed_links_verify_only_for_their_report_and_session() {
+    fn hash_link_is_valid_only_for_its_report_and_session() {
         let keys = SessionKeys::generate([7; 32], true);
         let chain = HashChain::new(&keys, 5, 100);
         let (sequence, link) = chain.anchor();
-        let mut disclosed = DisclosedLink { sequence, link };
-        assert_eq!(chain.links_for(100), None);
+        let mut published_link = PublishedHashLink { sequence, link };
+        assert_eq!(chain.links_for_sequence(100), None);
         for sequence in [101, 102, 140, 1_000, 1_122] {
-            let (link, _) = chain.links_for(sequence).unwrap();
-            let next = chain.links_for(disclosed.sequence + 1).unwrap().0;
-            assert_eq!(disclosed.verify(keys.session(), sequence.into(), &link), Some(next));
-            assert_eq!(disclosed.verify(keys.session(), u64::from(sequence) + 1, &link), None, "wrong sequence");
-            assert_eq!(disclosed.verify(SessionId::from_entropy(1), sequence.into(), &link), None, "wrong session");
-            disclosed = DisclosedLink { sequence, link };
+            let (link, _) = chain.links_for_sequence(sequence).unwrap();
+            let next = chain.links_for_sequence(published_link.sequence + 1).unwrap().0;
+            assert_eq!(published_link.verify(keys.session(), sequence.into(), &link), Some(next));
+            assert_eq!(published_link.verify(keys.session(), u64::from(sequence) + 1, &link), None, "wrong sequence");
+            assert_eq!(
+                published_link.verify(SessionId::from_entropy(1), sequence.into(), &link),
+                None,
+                "wrong session"
+            );
+            published_link = PublishedHashLink { sequence, link };
         }
-        assert_eq!(chain.links_for(1_123), None, "the chain is exhausted");
-        let end = u64::from(sequence + CHAIN_LINKS);
-        assert!(disclosed.verify(keys.session(), end, &chain.last_link()).is_some());
-        assert!(disclosed.verify(keys.session(), end, &HashLink::default()).is_none());
+        assert_eq!(chain.links_for_sequence(1_123), None, "the chain is exhausted");
+        let end = u64::from(sequence + HASH_CHAIN_LENGTH);
+        assert!(published_link.verify(keys.session(), end, &chain.last_link()).is_some());
+        assert!(published_link.verify(keys.session(), end, &HashLink::default()).is_none());
         assert_ne!(HashChain::new(&keys, 6, 100).anchor(), chain.anchor());
     }
 }

@@ -15,10 +15,10 @@ use super::sim_cache;
 #[derive(Clone)]
 pub struct SessionKeys {
     session: SessionId,
-    secret: Arc<Secret>,
+    secret: Arc<SessionSecret>,
 }
 
-struct Secret {
+struct SessionSecret {
     bytes: Zeroizing<[u8; 32]>,
     /// None if this host does not sign its records.
     signing: Option<SigningKey>,
@@ -38,7 +38,7 @@ impl SessionKeys {
             Some(signing) => SessionId::from_public_key(signing.verifying_key().as_bytes()),
             None => SessionId::from_entropy(leading_u64(&hash(&[b"peermon plain session 1", &entropy]))),
         };
-        Self { session, secret: Arc::new(Secret { bytes: Zeroizing::new(entropy), signing }) }
+        Self { session, secret: Arc::new(SessionSecret { bytes: Zeroizing::new(entropy), signing }) }
     }
 
     /// The session id.
@@ -95,7 +95,7 @@ impl SharedSecret {
 impl From<SessionId> for SessionKeys {
     fn from(session: SessionId) -> Self {
         let bytes = Zeroizing::new(hash(&[b"guessed", &session.get().to_be_bytes()]));
-        Self { session, secret: Arc::new(Secret { bytes, signing: None }) }
+        Self { session, secret: Arc::new(SessionSecret { bytes, signing: None }) }
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shared_secret_is_symmetric_and_unique_per_pair() {
+    fn each_host_pair_derives_one_unique_shared_secret() {
         let [a, b, c] = [1, 2, 3].map(|seed| SessionKeys::generate([seed; 32], true));
         let shared = a.shared_secret(&b.public_key().unwrap());
         assert!(shared.is_some() && shared == b.shared_secret(&a.public_key().unwrap()));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn unsigned_session_has_no_key() {
+    fn session_without_signing_has_no_public_key() {
         let unsigned = SessionKeys::generate([1; 32], false);
         assert!(!unsigned.session().has_key() && unsigned.public_key().is_none() && unsigned.sign(b"words").is_none());
         assert_ne!(unsigned.session(), SessionKeys::generate([2; 32], false).session());

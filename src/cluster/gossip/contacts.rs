@@ -7,7 +7,7 @@
 
 use crate::model::{NodeId, SeededRng};
 
-use crate::cluster::gossip::context::Context;
+use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
@@ -18,24 +18,25 @@ const CONTACTS_PER_GROUP: usize = 2;
 const SINGLE_GROUP_HOSTS_MAX: usize = 32;
 
 /// Whether to handshake with `id` immediately. `is_handshake_pending` identifies handshakes in progress.
-pub(crate) fn should_handshake(cx: &Context, id: NodeId, is_handshake_pending: impl Fn(NodeId) -> bool) -> bool {
+pub(crate) fn should_handshake(cx: &GossipContext, id: NodeId, is_handshake_pending: impl Fn(NodeId) -> bool) -> bool {
     let mut contacts = group_members(cx, id)
-        .filter(|(other, host)| is_contact(host) || !host.is_verified() && is_handshake_pending(*other));
+        .filter(|(other, host)| is_verified_and_heard(host) || !host.is_verified() && is_handshake_pending(*other));
     in_same_group(cx, id, cx.local_id) || contacts.nth(CONTACTS_PER_GROUP - 1).is_none()
 }
 
-pub(crate) fn in_same_group(cx: &Context, first: NodeId, second: NodeId) -> bool {
-    groups::shared_bits(first, second) >= prefix_bits(cx)
+pub(crate) fn in_same_group(cx: &GossipContext, first: NodeId, second: NodeId) -> bool {
+    groups::common_prefix_bits(first, second) >= prefix_bits(cx)
 }
 
 /// A random contact in the group of `id` that matches `predicate`.
-pub(crate) fn pick_in_group(
-    cx: &Context,
+pub(crate) fn pick_contact_in_group(
+    cx: &GossipContext,
     rng: &mut SeededRng,
     id: NodeId,
     predicate: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
-    let contacts = group_members(cx, id).filter(|(id, host)| is_contact(host) && cx.state_of(*id, host).is_available());
+    let contacts =
+        group_members(cx, id).filter(|(id, host)| is_verified_and_heard(host) && cx.state_of(*id, host).is_available());
     let is_unreachable = |id| cx.live_set.is_live(id) && cx.live_set.ring.binary_search(&id).is_err();
     let contacts: Vec<NodeId> =
         contacts.map(|(id, _)| id).filter(|id| !is_unreachable(*id) && predicate(*id)).collect();
@@ -43,8 +44,8 @@ pub(crate) fn pick_in_group(
 }
 
 /// A contact for a random point in an id range, or for our own id if the range contains it.
-pub(crate) fn pick_in_range(
-    cx: &Context,
+pub(crate) fn pick_contact_in_id_range(
+    cx: &GossipContext,
     rng: &mut SeededRng,
     range_start: NodeId,
     range_end: NodeId,
@@ -52,7 +53,7 @@ pub(crate) fn pick_in_range(
     let random_id = NodeId::from_u64(
         range_start.as_u64() + rng.next_u64() % (range_end.as_u64().saturating_sub(range_start.as_u64()) + 1),
     );
-    pick_in_group(
+    pick_contact_in_group(
         cx,
         rng,
         if (range_start..=range_end).contains(&cx.local_id) { cx.local_id } else { random_id },
@@ -60,17 +61,17 @@ pub(crate) fn pick_in_range(
     )
 }
 
-fn is_contact(host: &Host) -> bool {
+fn is_verified_and_heard(host: &Host) -> bool {
     host.is_verified() && host.last_heard.is_some()
 }
 
 /// Group prefix length, counting unverified hosts because few are verified during a join.
-fn prefix_bits(cx: &Context) -> u8 {
-    if cx.roster.len() > SINGLE_GROUP_HOSTS_MAX { groups::group_bits(cx.roster.len()) } else { 0 }
+fn prefix_bits(cx: &GossipContext) -> u8 {
+    if cx.roster.len() > SINGLE_GROUP_HOSTS_MAX { groups::prefix_bits_for_host_count(cx.roster.len()) } else { 0 }
 }
 
-fn group_members<'a>(cx: &Context<'a>, id: NodeId) -> impl Iterator<Item = (NodeId, &'a Host)> {
-    let (first, last) = groups::bounds(id, prefix_bits(cx));
+fn group_members<'a>(cx: &GossipContext<'a>, id: NodeId) -> impl Iterator<Item = (NodeId, &'a Host)> {
+    let (first, last) = groups::group_id_bounds(id, prefix_bits(cx));
     cx.roster.range(first, last)
 }
 
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn joining_host_contacts_its_group_and_two_per_other_group() {
+    fn new_host_contacts_own_group_and_two_hosts_per_group() {
         assert_eq!(complete_handshakes(&mut cluster_without_contacts(32)).len(), 31);
         let mut fixture = cluster_without_contacts(160);
         let local_group_peers = groups::members(&fixture.live_set.live_ids, fixture.id(0), 4).len() - 1;
@@ -109,14 +110,15 @@ mod tests {
     }
 
     #[test]
-    fn range_request_goes_to_unsuspected_contact_in_range() {
+    fn id_range_request_goes_to_healthy_peer_in_range() {
         let (mut fixture, mut rng) = (cluster_without_contacts(160), SeededRng::new(1));
-        let (range_start, range_end) = groups::bounds(fixture.id(100), 4);
-        assert_eq!(pick_in_range(&fixture.context(), &mut rng, range_start, range_end), None);
+        let (range_start, range_end) = groups::group_id_bounds(fixture.id(100), 4);
+        assert_eq!(pick_contact_in_id_range(&fixture.context(), &mut rng, range_start, range_end), None);
         let group_contacts: Vec<NodeId> =
             complete_handshakes(&mut fixture).into_iter().filter(|id| (range_start..=range_end).contains(id)).collect();
-        fixture.accuse(group_contacts[0], fixture.id(1));
+        fixture.add_suspicion(group_contacts[0], fixture.id(1));
         fixture.advance_millis(1_000);
-        assert!((0..20).all(|_| pick_in_range(&fixture.context(), &mut rng, range_start, range_end) == Some(group_contacts[1])));
+        assert!((0..20).all(|_| pick_contact_in_id_range(&fixture.context(), &mut rng, range_start, range_end)
+            == Some(group_contacts[1])));
     }
 }

@@ -1,6 +1,6 @@
 //! The interface between the node and its protocol components.
 //!
-//! A component owns its state and deadline. It reads an immutable [`Context`] and returns [`Effect`]s, which the node
+//! A component owns its state and deadline. It reads an immutable [`GossipContext`] and returns [`Effect`]s, which the node
 //! applies in order. Cascades terminate: secondary effects only send a message, request a sample or invalidate the live
 //! set.
 
@@ -18,11 +18,11 @@ use super::state::roster::{Host, Roster};
 use super::{Event, Settings};
 
 /// Silence threshold as a percentage of T, allowing for a slightly late report.
-const SILENCE_THRESHOLD_PERCENT: u32 = 125;
+const SILENCE_PERCENT_OF_INTERVAL: u32 = 125;
 
 /// A read-only view of the node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Context<'a> {
+pub(crate) struct GossipContext<'a> {
     pub now: Timestamp,
     /// The local host's id.
     pub local_id: NodeId,
@@ -39,7 +39,7 @@ pub(crate) struct Context<'a> {
     pub live_set: &'a LiveSet,
 }
 
-impl Context<'_> {
+impl GossipContext<'_> {
     /// When an authenticated datagram last arrived from `id`.
     pub fn last_heard(&self, id: NodeId) -> Option<Timestamp> {
         self.roster.get(id)?.last_heard
@@ -48,7 +48,7 @@ impl Context<'_> {
     /// Whether `id` has been silent for longer than both 1.25 T and `min_silence`. In direct mode every host is heard
     /// once per T.
     pub fn is_silent_for(&self, id: NodeId, min_silence: Duration) -> bool {
-        let threshold = (self.expiry_of(id).interval * SILENCE_THRESHOLD_PERCENT / 100).max(min_silence);
+        let threshold = (self.expiry_of(id).interval * SILENCE_PERCENT_OF_INTERVAL / 100).max(min_silence);
         self.last_heard(id).is_none_or(|last_heard| self.now.since(last_heard) > threshold)
     }
 
@@ -162,7 +162,7 @@ pub(crate) mod fixture {
     use crate::cluster::gossip::test_records::{endpoint, metadata, report, settings};
     use crate::model::{Body, Suspicion, Version};
 
-    /// Owns the state behind a [`Context`]. Hosts are indexed in ring order; the local host is 0.
+    /// Owns the state behind a [`GossipContext`]. Hosts are indexed in ring order; the local host is 0.
     pub struct Fixture {
         pub now: Timestamp,
         pub roster: Roster,
@@ -237,14 +237,14 @@ pub(crate) mod fixture {
         }
 
         /// Merges a suspicion of `id` raised by `accuser`.
-        pub fn accuse(&mut self, id: NodeId, accuser: NodeId) {
+        pub fn add_suspicion(&mut self, id: NodeId, accuser: NodeId) {
             let version = self.roster.get(id).map(Host::version).unwrap_or_default();
             let suspicion = Suspicion { id, version, by: accuser, signature: None, tail: Body::default() };
             self.roster.merge(self.now, self.now, Record::Suspicion(suspicion));
         }
 
-        pub fn context(&self) -> Context<'_> {
-            Context {
+        pub fn context(&self) -> GossipContext<'_> {
+            GossipContext {
                 now: self.now,
                 local_id: self.id(0),
                 endpoint: endpoint(self.ring[0].1),

@@ -11,13 +11,13 @@ use crate::model::{
     Age, ConnectivityTest, Destination, Inquiry, Message, NodeId, Reachability, SeedState, SeededRng, Timestamp,
 };
 
-use super::context::{Context, Effect, Effects};
+use super::context::{Effect, Effects, GossipContext};
 
 /// Minimum time between checks, so that clients cannot use the daemon to generate traffic.
 pub const CONNECTIVITY_TEST_COOLDOWN: Duration = Duration::from_secs(2);
 
 /// Timeout of a check.
-const TEST_TIMEOUT: Duration = Duration::from_millis(1_600);
+const CONNECTIVITY_TEST_TIMEOUT: Duration = Duration::from_millis(1_600);
 
 /// Peers to test: one may be about to crash, and two may share a firewall.
 const PEERS_TO_TEST: usize = 3;
@@ -85,11 +85,11 @@ impl Diagnostics {
     fn is_finished(&self, now: Timestamp) -> bool {
         let all_have_results = self.peers.iter().all(|peer| peer.reachability == Reachability::Reaches)
             && self.seeds.iter().all(SeedCheck::has_result);
-        all_have_results || self.started_at.is_none_or(|started_at| now.since(started_at) >= TEST_TIMEOUT)
+        all_have_results || self.started_at.is_none_or(|started_at| now.since(started_at) >= CONNECTIVITY_TEST_TIMEOUT)
     }
 
     /// Starts a check unless one started within [`CONNECTIVITY_TEST_COOLDOWN`].
-    pub fn start(&mut self, cx: &Context, seeds: &[SocketAddr], rng: &mut SeededRng, out: &mut Effects) {
+    pub fn start(&mut self, cx: &GossipContext, seeds: &[SocketAddr], rng: &mut SeededRng, out: &mut Effects) {
         if self.started_at.is_some_and(|started_at| cx.now.since(started_at) < CONNECTIVITY_TEST_COOLDOWN) {
             return;
         }
@@ -120,7 +120,7 @@ impl Diagnostics {
         self.tick(cx, out);
     }
 
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         if self.next_tick.is_none_or(|next_tick| next_tick > cx.now) {
             return;
         }
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_seed_states_and_finishes() {
+    fn connectivity_test_finishes_with_state_of_each_seed() {
         let (mut fixture, seeds) = (Fixture::new(1), seeds(3));
         assert_eq!(Diagnostics::default().results(fixture.now), None);
         let (mut diagnostics, _) = start_test(&fixture, &seeds);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_three_peers_and_retries_silent_ones() {
+    fn connectivity_test_probes_three_peers_with_retries() {
         let mut fixture = Fixture::new(9);
         let is_inquiry = |message: &Message| matches!(message, Message::Inquire(_));
         let (mut diagnostics, out) = start_test(&fixture, &[]);

@@ -11,7 +11,7 @@ use crate::model::{
 
 /// An input to the state machine.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Input {
+pub enum NodeInput {
     /// A deadline expired. Extra ticks are harmless.
     Tick,
     /// The response to [`Output::TakeSample`].
@@ -38,7 +38,7 @@ pub enum Input {
         address: SocketAddr,
     },
     /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
-    /// amplification (`session::Session::should_greet_stray`).
+    /// amplification (`session::Session::should_send_hello_to_stray`).
     StrayDatagram {
         /// The source address, which may be spoofed.
         source: SocketAddr,
@@ -76,7 +76,7 @@ pub enum Input {
 
 /// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Output {
+pub enum NodeOutput {
     /// Encrypt and send a message.
     Send {
         /// The recipient.

@@ -5,14 +5,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::cluster::auth::{CHAIN_LINKS, HashChain, SessionKeys, report_mac, sign_metadata, sign_suspicion};
+use crate::cluster::auth::{HASH_CHAIN_LENGTH, HashChain, SessionKeys, report_mac, sign_metadata, sign_suspicion};
 use crate::cluster::rate_limit::TokenBucket;
 use crate::model::{
     Age, Body, ChainLink, Departure, Endpoint, HostMetadata, LocalSample, NodeId, OriginProof, Record, RecordKind,
     Report, SeededRng, Suspicion, Timestamp, Version,
 };
 
-use super::context::{Context, Effect, Effects};
+use super::context::{Effect, Effects, GossipContext};
 use super::failure::liveness_report::{LivenessReply, LivenessRequests};
 use super::state::incarnation::IncarnationClock;
 use super::{Event, Identity};
@@ -21,7 +21,7 @@ use super::{Event, Identity};
 const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// With a short T, the longest time between samples as a percentage of T. It leaves one sample between two reports.
-const SAMPLE_INTERVAL_PERCENT: u32 = 60;
+const SAMPLE_GAP_PERCENT_OF_INTERVAL: u32 = 60;
 
 /// Burst limit for early reports, refilled at one per T.
 const EARLY_REPORT_BURST: u32 = 3;
@@ -57,7 +57,7 @@ pub(crate) struct LocalHost {
     id: NodeId,
     keys: SessionKeys,
     /// The hash chain for reports, with its incarnation. `None` if record authentication is off.
-    chain: Option<(u64, HashChain)>,
+    hash_chain: Option<(u64, HashChain)>,
     has_duplicate_id: bool,
     /// See [`LocalHost::set_reports_isolation`].
     reports_isolation: bool,
@@ -75,12 +75,12 @@ pub(crate) struct LocalHost {
     /// The next sample between reports is taken in this window.
     sample_window_start: Timestamp,
     sample_window_end: Timestamp,
-    early_report_limit: TokenBucket,
-    refutation_limit: TokenBucket,
+    early_report_rate_limit: TokenBucket,
+    refutation_rate_limit: TokenBucket,
     liveness_requests: LivenessRequests,
     /// When a pending refutation may be sent.
     refutation_deadline: Option<Timestamp>,
-    incarnation_bumps: VecDeque<Timestamp>,
+    incarnation_increase_times: VecDeque<Timestamp>,
     session_changed_at: Timestamp,
     id_changed_at: Option<Timestamp>,
 }
@@ -90,7 +90,7 @@ impl LocalHost {
         Self {
             id: identity.endpoint.id(),
             keys,
-            chain: None,
+            hash_chain: None,
             has_duplicate_id: false,
             reports_isolation: false,
             identity,
@@ -102,18 +102,18 @@ impl LocalHost {
             next_report_at: now,
             sample_window_start: now,
             sample_window_end: now,
-            early_report_limit: TokenBucket::new(now, EARLY_REPORT_BURST, interval),
-            refutation_limit: TokenBucket::new(now, REFUTATION_BURST, REFUTATION_REFILL_INTERVAL),
+            early_report_rate_limit: TokenBucket::new(now, EARLY_REPORT_BURST, interval),
+            refutation_rate_limit: TokenBucket::new(now, REFUTATION_BURST, REFUTATION_REFILL_INTERVAL),
             liveness_requests: LivenessRequests::new(now),
             refutation_deadline: None,
-            incarnation_bumps: VecDeque::new(),
+            incarnation_increase_times: VecDeque::new(),
             session_changed_at: now,
             id_changed_at: None,
         }
     }
 
     /// From this time, any tick takes a sample.
-    pub fn ready_at(&self) -> Timestamp {
+    pub fn earliest_tick_time(&self) -> Timestamp {
         self.sample_window_start
     }
 
@@ -151,7 +151,7 @@ impl LocalHost {
     }
 
     /// Requests a sample if one is due.
-    pub fn tick(&mut self, cx: &Context, rng: &mut SeededRng, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, rng: &mut SeededRng, out: &mut Effects) {
         let interval = cx.settings.interval;
         if self.next_report_at <= cx.now {
             // A random first delay desynchronises hosts that start together.
@@ -167,23 +167,24 @@ impl LocalHost {
             self.schedule_sample(cx);
             self.request_sample(SampleReason::Early, out);
         }
-        if self.refutation_deadline.is_some_and(|deadline| deadline <= cx.now) && self.refutation_limit.try_take(cx.now)
+        if self.refutation_deadline.is_some_and(|deadline| deadline <= cx.now)
+            && self.refutation_rate_limit.try_take(cx.now)
         {
             self.refutation_deadline = None;
             self.request_sample(SampleReason::Refutation, out);
         }
         let window = (interval * DUPLICATE_ID_WINDOW_INTERVALS).max(DUPLICATE_ID_WINDOW_MIN);
-        while self.incarnation_bumps.front().is_some_and(|bumped_at| cx.now.since(*bumped_at) > window) {
-            self.incarnation_bumps.pop_front();
+        while self.incarnation_increase_times.front().is_some_and(|bumped_at| cx.now.since(*bumped_at) > window) {
+            self.incarnation_increase_times.pop_front();
         }
-        if self.incarnation_bumps.is_empty() {
+        if self.incarnation_increase_times.is_empty() {
             self.has_duplicate_id = false;
         }
     }
 
     /// Schedules the next sample. It may be up to a quarter early, unless that adds a sample before the next report.
-    fn schedule_sample(&mut self, cx: &Context) {
-        let sample_interval = (cx.settings.interval * SAMPLE_INTERVAL_PERCENT / 100).min(SAMPLE_INTERVAL_MAX);
+    fn schedule_sample(&mut self, cx: &GossipContext) {
+        let sample_interval = (cx.settings.interval * SAMPLE_GAP_PERCENT_OF_INTERVAL / 100).min(SAMPLE_INTERVAL_MAX);
         let remaining = self.next_report_at.since(cx.now).as_micros();
         let remainder = remaining.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
         let remainder = u64::try_from(remainder).map_or(sample_interval, Duration::from_micros);
@@ -217,13 +218,13 @@ impl LocalHost {
     }
 
     /// Handles a completed sample.
-    pub fn handle_sample(&mut self, cx: &Context, sample: LocalSample, out: &mut Effects) {
+    pub fn handle_sample(&mut self, cx: &GossipContext, sample: LocalSample, out: &mut Effects) {
         let is_urgent = sample.is_urgent;
         match self.pending_sample.take() {
             Some(SampleReason::Routine) => {
                 // A routine sample can also reveal an urgent change.
-                let is_early = self.last_sample.is_some() && is_urgent && self.early_report_limit.try_take(cx.now);
-                self.publish(cx, sample, out);
+                let is_early = self.last_sample.is_some() && is_urgent && self.early_report_rate_limit.try_take(cx.now);
+                self.publish_sample(cx, sample, out);
                 out.push(if is_early {
                     Effect::BroadcastLocal(RecordKind::Report)
                 } else {
@@ -231,15 +232,15 @@ impl LocalHost {
                 });
             }
             Some(SampleReason::Refutation) => {
-                self.publish(cx, sample, out);
+                self.publish_sample(cx, sample, out);
                 // A pending metadata broadcast already includes the report.
                 if !self.is_metadata_pending {
                     out.push(Effect::BroadcastRefutation);
                 }
             }
-            Some(SampleReason::LivenessRequest) => self.publish(cx, sample, out),
-            Some(SampleReason::Early) if is_urgent && self.early_report_limit.try_take(cx.now) => {
-                self.publish(cx, sample, out);
+            Some(SampleReason::LivenessRequest) => self.publish_sample(cx, sample, out),
+            Some(SampleReason::Early) if is_urgent && self.early_report_rate_limit.try_take(cx.now) => {
+                self.publish_sample(cx, sample, out);
                 // Postpone the routine report only halfway, so that a cluster-wide job start does not synchronise the
                 // hosts.
                 self.next_report_at = cx.now.after((cx.settings.interval + self.next_report_at.since(cx.now)) / 2);
@@ -254,7 +255,7 @@ impl LocalHost {
     }
 
     /// Stores a new report, and a new metadata record if the metadata changed.
-    fn publish(&mut self, cx: &Context, sample: LocalSample, out: &mut Effects) {
+    fn publish_sample(&mut self, cx: &GossipContext, sample: LocalSample, out: &mut Effects) {
         let is_metadata_changed = sample.outdates_card;
         let is_first = self.last_sample.replace(sample).is_none();
         if is_first || is_metadata_changed {
@@ -266,12 +267,12 @@ impl LocalHost {
 
     /// Builds a report from the latest sample. The version increases even if the metrics are unchanged, because it
     /// signals liveness.
-    fn build_report(&mut self, cx: &Context, out: &mut Effects) {
+    fn build_report(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.refutation_deadline = None;
         let Some(last_sample) = &self.last_sample else { return };
         let (body, not_offered) = (last_sample.quick.clone(), last_sample.not_offered || self.reports_isolation);
         let Some(version) = self.version.next() else { return self.change_id(cx, out) };
-        if version.incarnation != self.version.incarnation || self.is_chain_exhausted(version) {
+        if version.incarnation != self.version.incarnation || self.is_hash_chain_exhausted(version) {
             self.version = Version { sequence: version.sequence - 1, ..version };
             self.renew_metadata(cx, out);
             self.is_metadata_pending = true;
@@ -279,30 +280,35 @@ impl LocalHost {
         self.version = version;
         let metadata_sequence = self.metadata_version.sequence;
         let mut report = Report { id: self.id, version, card: metadata_sequence, not_offered, link: None, quick: body };
-        let links = self.chain.as_ref().and_then(|(_, chain)| chain.links_for(version.sequence));
+        let links =
+            self.hash_chain.as_ref().and_then(|(_, hash_chain)| hash_chain.links_for_sequence(version.sequence));
         report.link = links.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
         out.push(Effect::StoreLocal(Record::Report(report)));
         out.extend(
-            Some(self.liveness_requests.take_waiting()).filter(|waiting| !waiting.is_empty()).map(Effect::SendReport),
+            Some(self.liveness_requests.take_waiting_peers())
+                .filter(|waiting| !waiting.is_empty())
+                .map(Effect::SendReport),
         );
     }
 
     /// Gives `witness` a current report to forward to a watcher that cannot hear us.
-    pub fn handle_liveness_request(&mut self, cx: &Context, witness: NodeId, out: &mut Effects) {
-        match self.liveness_requests.handle_request(cx, witness) {
+    pub fn handle_liveness_request(&mut self, cx: &GossipContext, requester: NodeId, out: &mut Effects) {
+        match self.liveness_requests.handle_request(cx, requester) {
             LivenessReply::RateLimited => {}
-            LivenessReply::CurrentReport => out.push(Effect::SendReport(vec![witness])),
+            LivenessReply::CurrentReport => out.push(Effect::SendReport(vec![requester])),
             LivenessReply::NextReport => self.request_sample(SampleReason::LivenessRequest, out),
         }
     }
 
     /// Whether the hash chain has no link for `version`.
-    fn is_chain_exhausted(&self, version: Version) -> bool {
-        self.chain.as_ref().is_some_and(|(_, chain)| chain.links_for(version.sequence).is_none())
+    fn is_hash_chain_exhausted(&self, version: Version) -> bool {
+        self.hash_chain
+            .as_ref()
+            .is_some_and(|(_, hash_chain)| hash_chain.links_for_sequence(version.sequence).is_none())
     }
 
     /// Builds the next version of the metadata in the current incarnation.
-    pub fn renew_metadata(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn renew_metadata(&mut self, cx: &GossipContext, out: &mut Effects) {
         let incarnation = self.version.incarnation;
         let sequence = if self.metadata_version.incarnation == incarnation {
             self.metadata_version.sequence.saturating_add(1)
@@ -311,14 +317,14 @@ impl LocalHost {
         };
         self.metadata_version = Version { incarnation, sequence };
         let next = Version { sequence: self.version.sequence.saturating_add(1), incarnation };
-        if self.chain.as_ref().is_none_or(|(chain_incarnation, _)| *chain_incarnation != incarnation)
-            || self.is_chain_exhausted(next)
+        if self.hash_chain.as_ref().is_none_or(|(chain_incarnation, _)| *chain_incarnation != incarnation)
+            || self.is_hash_chain_exhausted(next)
         {
             let new_chain = || (incarnation, HashChain::new(&self.keys, incarnation, self.version.sequence));
-            self.chain = self.keys.public_key().map(|_| new_chain());
+            self.hash_chain = self.keys.public_key().map(|_| new_chain());
         }
-        let signed = self.keys.public_key().zip(self.chain.as_ref()).map(|(key, (_, chain))| {
-            let (base, anchor) = chain.anchor();
+        let signed = self.keys.public_key().zip(self.hash_chain.as_ref()).map(|(key, (_, hash_chain))| {
+            let (base, anchor) = hash_chain.anchor();
             Box::new(OriginProof { key, base, anchor, signature: [0; 64] })
         });
         let identity = &self.identity;
@@ -342,7 +348,7 @@ impl LocalHost {
     /// Handles a received record about the local host.
     pub fn handle_local_record(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         rng: &mut SeededRng,
         created_at: Timestamp,
         record: &Record,
@@ -361,20 +367,20 @@ impl LocalHost {
                 let is_conflicting = metadata.version == self.metadata_version
                     && local_metadata.is_some_and(|local_metadata| *local_metadata.record != **metadata);
                 if metadata.version > self.metadata_version || is_conflicting {
-                    self.supersede(cx, metadata.version, out);
+                    self.supersede_version(cx, metadata.version, out);
                 }
             }
             Record::Report(report) => self.handle_reported_version(cx, report.version, out),
             Record::Unknown(unknown) => self.handle_reported_version(cx, unknown.version, out),
             Record::Departure(departure) => {
                 if departure.version >= self.version {
-                    self.supersede(cx, departure.version, out);
+                    self.supersede_version(cx, departure.version, out);
                 }
             }
             Record::Suspicion(suspicion) => {
                 let last_report_at = stored.and_then(|host| host.report.as_ref()).map(|stored| stored.created_at);
                 if last_report_at.is_none_or(|highest_peer_incarnation| highest_peer_incarnation <= created_at) {
-                    self.refutation_deadline = Some(self.refutation_limit.ready_at().max(cx.now));
+                    self.refutation_deadline = Some(self.refutation_rate_limit.next_token_time().max(cx.now));
                     self.tick(cx, rng, out);
                     out.push(Effect::PeerMayNotHearUs(suspicion.by));
                 }
@@ -383,15 +389,15 @@ impl LocalHost {
     }
 
     /// Handles a version that a peer holds for the local host.
-    pub fn handle_reported_version(&mut self, cx: &Context, version: Version, out: &mut Effects) {
+    pub fn handle_reported_version(&mut self, cx: &GossipContext, version: Version, out: &mut Effects) {
         if version > self.version {
-            self.supersede(cx, version, out);
+            self.supersede_version(cx, version, out);
         }
     }
 
     /// Starts an incarnation above `version`, which came from an earlier run, a forger or a duplicate host.
-    fn supersede(&mut self, cx: &Context, version: Version, out: &mut Effects) {
-        if cx.clock.is_implausible(cx.now, version.incarnation) || !self.refutation_limit.try_take(cx.now) {
+    fn supersede_version(&mut self, cx: &GossipContext, version: Version, out: &mut Effects) {
+        if cx.clock.is_implausible(cx.now, version.incarnation) || !self.refutation_rate_limit.try_take(cx.now) {
             return;
         }
         let max_incarnation = cx.clock.max_local_incarnation(cx.now);
@@ -401,36 +407,36 @@ impl LocalHost {
             .filter(|next_version| next_version.incarnation <= max_incarnation);
         let Some(next_version) = next_version else { return self.change_id(cx, out) };
         self.version = Version { sequence: 0, ..next_version };
-        self.record_incarnation_bump(cx, out);
+        self.record_incarnation_increase(cx, out);
         self.renew_and_broadcast_metadata(cx, out);
     }
 
-    fn record_incarnation_bump(&mut self, cx: &Context, out: &mut Effects) {
-        self.incarnation_bumps.push_back(cx.now);
-        if self.incarnation_bumps.len() < DUPLICATE_ID_THRESHOLD {
+    fn record_incarnation_increase(&mut self, cx: &GossipContext, out: &mut Effects) {
+        self.incarnation_increase_times.push_back(cx.now);
+        if self.incarnation_increase_times.len() < DUPLICATE_ID_THRESHOLD {
             return;
         }
         if !std::mem::replace(&mut self.has_duplicate_id, true) {
             out.push(Effect::LogEvent(Event::DuplicateId));
         }
-        self.incarnation_bumps.truncate(DUPLICATE_ID_THRESHOLD);
+        self.incarnation_increase_times.truncate(DUPLICATE_ID_THRESHOLD);
         self.request_session(cx, cx.settings.interval, out);
     }
 
     /// Replaces a session whose counters another host may have used. A session with its own key is immune.
-    pub fn replace_session_if_at_risk(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn replace_session_if_keyless(&mut self, cx: &GossipContext, out: &mut Effects) {
         if !self.keys.session().has_key() {
             self.replace_session(cx, out);
         }
     }
 
     /// Replaces an exhausted session.
-    pub fn replace_session(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn replace_session(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.request_session(cx, SESSION_CHANGE_COOLDOWN, out);
     }
 
     /// Requests a new session at most once per `cooldown`, so that a forger cannot force repeated metadata broadcasts.
-    fn request_session(&mut self, cx: &Context, cooldown: Duration, out: &mut Effects) {
+    fn request_session(&mut self, cx: &GossipContext, cooldown: Duration, out: &mut Effects) {
         if cx.now.since(self.session_changed_at) >= cooldown {
             self.session_changed_at = cx.now;
             out.push(Effect::GenerateSession);
@@ -439,14 +445,14 @@ impl LocalHost {
 
     /// Renews the metadata and broadcasts it with a new sample. The last report is older and may belong to another
     /// incarnation.
-    fn renew_and_broadcast_metadata(&mut self, cx: &Context, out: &mut Effects) {
+    fn renew_and_broadcast_metadata(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.renew_metadata(cx, out);
         self.is_metadata_pending = true;
         self.request_sample(SampleReason::Refutation, out);
     }
 
     /// Changes the id because it collides or its version cannot be superseded.
-    fn change_id(&mut self, cx: &Context, out: &mut Effects) {
+    fn change_id(&mut self, cx: &GossipContext, out: &mut Effects) {
         if self.id_changed_at.is_some_and(|changed_at| cx.now.since(changed_at) < SESSION_CHANGE_COOLDOWN) {
             return;
         }
@@ -463,7 +469,7 @@ impl LocalHost {
 
     /// Recovers from a start with the wall clock far ahead, which makes peers reject our records. Takes a new id and an
     /// incarnation in line with theirs.
-    pub fn align_incarnation(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn align_incarnation_with_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
         let others = cx.roster.iter().filter(|(id, _)| *id != self.id);
         let highest_peer_incarnation = others
             .map(|(_, host)| host.metadata_version().incarnation)
@@ -485,7 +491,7 @@ impl LocalHost {
     }
 
     /// Adopts the id derived from the current endpoint.
-    fn adopt_endpoint_id(&mut self, cx: &Context, out: &mut Effects) {
+    fn adopt_endpoint_id(&mut self, cx: &GossipContext, out: &mut Effects) {
         let old_id = std::mem::replace(&mut self.id, self.identity.endpoint.id());
         out.push(Effect::LocalIdChanged(old_id));
         self.renew_and_broadcast_metadata(cx, out);
@@ -498,7 +504,7 @@ impl LocalHost {
     }
 
     /// Applies a changed identity. A new advertised address means joining as a new host.
-    pub fn set_identity(&mut self, cx: &Context, mut identity: Identity, out: &mut Effects) {
+    pub fn set_identity(&mut self, cx: &GossipContext, mut identity: Identity, out: &mut Effects) {
         if self.has_same_socket(&identity) {
             identity.endpoint.salt = self.identity.endpoint.salt;
             self.identity = identity;
@@ -512,7 +518,7 @@ impl LocalHost {
     }
 
     /// Applies reloaded settings and keys.
-    pub fn apply_reload(&mut self, cx: &Context, metadata_facts: Body, key_ids: Vec<u8>, out: &mut Effects) {
+    pub fn apply_reload(&mut self, cx: &GossipContext, metadata_facts: Body, key_ids: Vec<u8>, out: &mut Effects) {
         if (&self.identity.metadata_facts, &self.identity.key_ids) != (&metadata_facts, &key_ids) {
             self.identity.metadata_facts = metadata_facts;
             self.identity.key_ids = key_ids;
@@ -521,8 +527,8 @@ impl LocalHost {
     }
 
     /// Switches to a new session.
-    pub fn set_session(&mut self, cx: &Context, keys: SessionKeys, out: &mut Effects) {
-        (self.keys, self.chain) = (keys, None);
+    pub fn set_session(&mut self, cx: &GossipContext, keys: SessionKeys, out: &mut Effects) {
+        (self.keys, self.hash_chain) = (keys, None);
         self.session_changed_at = cx.now;
         self.renew_and_broadcast_metadata(cx, out);
     }
@@ -537,17 +543,17 @@ impl LocalHost {
     }
 
     /// Broadcast the local host's departure.
-    pub fn depart(&mut self, out: &mut Effects) {
+    pub fn announce_departure(&mut self, out: &mut Effects) {
         let Some(mut version) = self.version.next() else { return };
         // Revealing the last link lets any peer extend the chain, so it must not be used again.
-        let chain = self
-            .chain
+        let hash_chain = self
+            .hash_chain
             .take()
             .filter(|(chain_incarnation, _)| *chain_incarnation == version.incarnation)
-            .map(|(_, chain)| chain);
-        let end = chain.map(|chain| {
-            version.sequence = chain.anchor().0.saturating_add(CHAIN_LINKS);
-            chain.last_link()
+            .map(|(_, hash_chain)| hash_chain);
+        let end = hash_chain.map(|hash_chain| {
+            version.sequence = hash_chain.anchor().0.saturating_add(HASH_CHAIN_LENGTH);
+            hash_chain.last_link()
         });
         self.version = version;
         out.push(Effect::BroadcastDeparture(Departure { id: self.id, version, end, tail: Body::default() }));

@@ -1,6 +1,6 @@
 //! The gossip protocol as a state machine without I/O.
 //!
-//! [`Node::step`] processes one [`Input`], and [`Node::next_deadline`] returns the time of the next [`Input::Tick`].
+//! [`Node::step`] processes one [`NodeInput`], and [`Node::next_deadline`] returns the time of the next [`Input::Tick`].
 //! Encoding, encryption and sockets belong to other modules. docs/internals/gossip.md explains the design.
 //!
 //! N is the number of hosts and T the report interval. A host publishes a *metadata* record, which rarely changes, and
@@ -47,7 +47,7 @@ mod test_records;
 mod validate;
 
 pub use diagnostics::CONNECTIVITY_TEST_COOLDOWN;
-pub use interface::{Event, Input, MembershipSummary, Output};
+pub use interface::{Event, MembershipSummary, NodeInput, NodeOutput};
 pub use node::Node;
-pub use settings::{HOSTS_MAX, Identity, Mechanism, Settings};
-pub use state::groups::group_bits;
+pub use settings::{HOSTS_MAX, Identity, ProtocolMechanism, Settings};
+pub use state::groups::prefix_bits_for_host_count;

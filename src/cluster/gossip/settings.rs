@@ -35,14 +35,14 @@ pub struct Settings {
     /// Maximum table size.
     pub hosts_max: usize,
     /// Maximum UDP payload in bytes.
-    pub max_datagram: usize,
+    pub max_datagram_bytes: usize,
     /// A mechanism disabled for benchmarking. Always `None` in a daemon.
-    pub disabled_mechanism: Option<Mechanism>,
+    pub disabled_mechanism: Option<ProtocolMechanism>,
 }
 
 /// A mechanism that the ablation benchmark can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mechanism {
+pub enum ProtocolMechanism {
     /// Send directly to every host, without relays.
     Groups,
     /// Relay without batching.
@@ -60,7 +60,7 @@ pub enum Mechanism {
 }
 
 impl Settings {
-    pub(super) fn is_disabled(&self, mechanism: Mechanism) -> bool {
+    pub(super) fn is_disabled(&self, mechanism: ProtocolMechanism) -> bool {
         self.disabled_mechanism == Some(mechanism)
     }
 }

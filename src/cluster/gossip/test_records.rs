@@ -51,7 +51,7 @@ pub(crate) fn settings(hosts_max: usize) -> Settings {
         collector: false,
         allowed_networks: NetworkList::default(),
         hosts_max,
-        max_datagram: 1200,
+        max_datagram_bytes: 1200,
         disabled_mechanism: None,
     }
 }

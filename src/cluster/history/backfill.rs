@@ -8,53 +8,53 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::metric::GAP;
-use super::ring::{HostRing, ring_index};
-use super::{HOSTS_MAX, History, Metric, RecordedState, STEP, STEPS_PER_CELL, StateChange, push_event};
+use super::metric::MISSING_SAMPLE;
+use super::ring::{HostRingBuffers, ring_index};
+use super::{HOSTS_MAX, History, Metric, RecordedState, STEP_DURATION, STEPS_PER_CELL, StateChange, push_event};
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{BackfillMessage, BackfilledPeriod, HostName, NodeId, Timestamp};
 
 /// A piece fits the smallest datagram.
-const PIECE_MAX: usize = 900;
+const REPLY_PIECE_BYTES_MAX: usize = 900;
 
 /// Pieces sent per sample interval to all requesters together, which keeps backfill below 1.5 kB/s.
-const PIECES_MAX: usize = 8;
+const REPLY_PIECES_PER_STEP_MAX: usize = 8;
 
 /// Unanswered requests after which a peer counts as silent, and silent peers after which backfill stops.
-const UNANSWERED_MAX: u8 = 3;
+const UNANSWERED_REQUESTS_MAX: u8 = 3;
 const SILENT_PEERS_MAX: u8 = 5;
 
 /// Complete answers after which backfill stops. A gap that is still open then was probably a cluster-wide outage.
 const COMPLETE_REPLIES_MAX: usize = 32;
 
 /// Maximum number of backfilled ranges. Further gaps stay unfilled.
-const RANGES_MAX: usize = 16;
+const BACKFILLED_RANGES_MAX: usize = 16;
 
 /// The metrics that are shared. User counts are not.
-const SHARED_METRICS: [Metric; 3] = [Metric::Load, Metric::Memory, Metric::Gpus];
+const BACKFILLED_METRICS: [Metric; 3] = [Metric::Load, Metric::Memory, Metric::Gpus];
 
 /// A cursor: the next host and the index of its next metric.
-type Cursor = (NodeId, u8);
+type BackfillCursor = (NodeId, u8);
 
-const START_CURSOR: Cursor = (NodeId::from_bytes([0; 6]), 0);
+const START_CURSOR: BackfillCursor = (NodeId::from_bytes([0; 6]), 0);
 
 /// A range of steps without samples, and the progress of its backfill.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Gap {
+pub(super) struct HistoryGap {
     pub from: u64,
     pub to: u64,
     peer: Option<NodeId>,
-    cursor: Cursor,
+    cursor: BackfillCursor,
     /// Whether the current peer has sent new data since the last request.
     has_new_data: bool,
     /// Whether the current peer has sent any new data.
-    is_useful: bool,
+    peer_supplied_data: bool,
     /// Whether the current peer has sent its last piece.
     is_finished: bool,
-    unanswered: u8,
-    silent_peers: u8,
+    unanswered_requests: u8,
+    silent_peer_count: u8,
     /// Peers that have sent all they have.
-    complete_replies: usize,
+    complete_reply_count: usize,
 }
 
 /// A backfilled range of steps and its source.
@@ -69,19 +69,19 @@ pub(super) struct BackfilledRange {
 struct BackfillRequest {
     from_seconds_ago: u32,
     until_seconds_ago: u32,
-    cursor: Cursor,
+    cursor: BackfillCursor,
 }
 
 /// One metric of one host.
-struct ReceivedColumn<'a> {
+struct ReceivedMetricColumn<'a> {
     host: NodeId,
     name: HostName,
-    /// 1 if the host left, 2 if it died, otherwise 0. `last_sample_age` is the age of its last sample in seconds.
+    /// 1 if the host left, 2 if it died, otherwise 0. `last_sample_age_seconds` is the age of its last sample in seconds.
     departure_code: u8,
-    last_sample_age: u32,
+    last_sample_age_seconds: u32,
     metric: Metric,
     /// How long ago the last cell ended.
-    end_age: u32,
+    last_cell_age_seconds: u32,
     /// Two bytes each.
     cells: &'a [u8],
 }
@@ -97,21 +97,21 @@ impl BackfilledRange {
     }
 }
 
-impl Gap {
+impl HistoryGap {
     /// Returns `None` if the range holds no complete cell or too many ranges are backfilled already.
     pub fn between(from: u64, to: u64, backfilled: &[BackfilledRange]) -> Option<Self> {
         let has_cell = (to / STEPS_PER_CELL as u64) > from.div_ceil(STEPS_PER_CELL as u64);
-        (has_cell && backfilled.len() < RANGES_MAX).then_some(Self {
+        (has_cell && backfilled.len() < BACKFILLED_RANGES_MAX).then_some(Self {
             from,
             to,
             peer: None,
             cursor: START_CURSOR,
             has_new_data: false,
-            is_useful: false,
+            peer_supplied_data: false,
             is_finished: false,
-            unanswered: 0,
-            silent_peers: 0,
-            complete_replies: 0,
+            unanswered_requests: 0,
+            silent_peer_count: 0,
+            complete_reply_count: 0,
         })
     }
 }
@@ -127,23 +127,24 @@ impl History {
         let mut gap = self.gap.filter(|_| self.step >= self.startup_end_step)?;
         let live_peers = live_peers();
         let first = live_peers.first()?;
-        gap.unanswered = if std::mem::take(&mut gap.has_new_data) { 0 } else { gap.unanswered + 1 };
-        if gap.peer.is_none() || gap.is_finished || gap.unanswered > UNANSWERED_MAX {
+        gap.unanswered_requests = if std::mem::take(&mut gap.has_new_data) { 0 } else { gap.unanswered_requests + 1 };
+        if gap.peer.is_none() || gap.is_finished || gap.unanswered_requests > UNANSWERED_REQUESTS_MAX {
             // Ask the successor on the ring, which spreads the requests after a power failure.
             let previous_peer = gap.peer.unwrap_or(local_id);
             let next = live_peers.iter().find(|id| **id > previous_peer).unwrap_or(first);
-            gap = Gap {
+            gap = HistoryGap {
                 peer: Some(*next),
                 cursor: START_CURSOR,
-                unanswered: 0,
-                is_useful: false,
+                unanswered_requests: 0,
+                peer_supplied_data: false,
                 is_finished: false,
-                silent_peers: gap.silent_peers + 1,
+                silent_peer_count: gap.silent_peer_count + 1,
                 ..gap
             };
         }
         self.gap = Some(gap).filter(|gap| {
-            gap.silent_peers <= SILENT_PEERS_MAX && gap.complete_replies < live_peers.len().min(COMPLETE_REPLIES_MAX)
+            gap.silent_peer_count <= SILENT_PEERS_MAX
+                && gap.complete_reply_count < live_peers.len().min(COMPLETE_REPLIES_MAX)
         });
         self.gap?;
         let mut out = Writer::default();
@@ -155,11 +156,11 @@ impl History {
     }
 
     fn seconds_since(&self, now: Timestamp, step: u64) -> u32 {
-        u32::try_from(now.since(self.time_of(step)).as_secs()).unwrap_or(u32::MAX)
+        u32::try_from(now.since(self.time_of_step(step)).as_secs()).unwrap_or(u32::MAX)
     }
 
-    fn step_ago(&self, now: Timestamp, seconds: u32) -> u64 {
-        now.before(Duration::from_secs(seconds.into())).since(self.origin).as_secs() / STEP.as_secs()
+    fn step_at_seconds_ago(&self, now: Timestamp, seconds: u32) -> u64 {
+        now.before(Duration::from_secs(seconds.into())).since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs()
     }
 
     /// Handles a message from `sender` and returns the replies. `pieces_sent` counts the pieces sent in this interval.
@@ -173,23 +174,25 @@ impl History {
         match message {
             BackfillMessage::Asked(payload) => {
                 let Ok(request) = read_request(payload) else { return Vec::new() };
-                let pieces = self.encode_pieces(now, &request, PIECES_MAX.saturating_sub(*pieces_sent));
+                let pieces =
+                    self.encode_reply_pieces(now, &request, REPLY_PIECES_PER_STEP_MAX.saturating_sub(*pieces_sent));
                 *pieces_sent += pieces.len();
                 pieces.into_iter().map(|piece| BackfillMessage::Told(piece.into())).collect()
             }
             BackfillMessage::Told(piece) => {
                 // The rest of a malformed piece is ignored.
-                let _ = self.merge_piece(now, sender, piece);
+                let _ = self.merge_reply_piece(now, sender, piece);
                 Vec::new()
             }
         }
     }
 
-    fn encode_pieces(&self, now: Timestamp, request: &BackfillRequest, max_pieces: usize) -> Vec<Vec<u8>> {
+    fn encode_reply_pieces(&self, now: Timestamp, request: &BackfillRequest, max_pieces: usize) -> Vec<Vec<u8>> {
         let current_cell = self.step / STEPS_PER_CELL as u64;
-        let from = self.step_ago(now, request.from_seconds_ago).div_ceil(STEPS_PER_CELL as u64);
+        let from = self.step_at_seconds_ago(now, request.from_seconds_ago).div_ceil(STEPS_PER_CELL as u64);
         let from = from.max((current_cell + 1).saturating_sub(self.cells as u64));
-        let until = (self.step_ago(now, request.until_seconds_ago) / STEPS_PER_CELL as u64).min(current_cell);
+        let until =
+            (self.step_at_seconds_ago(now, request.until_seconds_ago) / STEPS_PER_CELL as u64).min(current_cell);
         let (mut next, mut pieces) = (Some(request.cursor), Vec::new());
         while let Some(cursor) = next.filter(|_| pieces.len() < max_pieces) {
             let (columns, next_cursor) = self.encode_columns(now, cursor, from..until);
@@ -206,14 +209,19 @@ impl History {
     }
 
     /// The columns that fit in one piece, and the cursor for the next piece.
-    fn encode_columns(&self, now: Timestamp, from: Cursor, cells: std::ops::Range<u64>) -> (Vec<u8>, Option<Cursor>) {
+    fn encode_columns(
+        &self,
+        now: Timestamp,
+        from: BackfillCursor,
+        cells: std::ops::Range<u64>,
+    ) -> (Vec<u8>, Option<BackfillCursor>) {
         let mut columns = Vec::new();
         let mut length = 0;
         for (id, ring) in self.hosts.range(from.0..) {
             let first_metric = if *id == from.0 { from.1 } else { 0 };
-            for (number, metric) in (0..).zip(SHARED_METRICS).filter(|(number, _)| *number >= first_metric) {
+            for (number, metric) in (0..).zip(BACKFILLED_METRICS).filter(|(number, _)| *number >= first_metric) {
                 let Some(column) = self.encode_column(now, *id, ring, metric, cells.clone()) else { continue };
-                if length + column.len() > PIECE_MAX {
+                if length + column.len() > REPLY_PIECE_BYTES_MAX {
                     return (encode_array(&columns), Some((*id, number)));
                 }
                 length += column.len();
@@ -227,13 +235,13 @@ impl History {
         &self,
         now: Timestamp,
         id: NodeId,
-        ring: &HostRing,
+        ring: &HostRingBuffers,
         metric: Metric,
         cells: std::ops::Range<u64>,
     ) -> Option<Vec<u8>> {
         let stored = &ring.columns[metric as usize].as_ref()?.cells;
         let is_backfilled = |cell: u64| {
-            self.backfilled.iter().any(|range| (range.from..range.to).contains(&(cell * STEPS_PER_CELL as u64)))
+            self.backfilled_ranges.iter().any(|range| (range.from..range.to).contains(&(cell * STEPS_PER_CELL as u64)))
         };
         let local_cell = |cell: u64| {
             stored
@@ -241,14 +249,14 @@ impl History {
                 .copied()
                 .filter(|_| cell >= ring.first_step / STEPS_PER_CELL as u64 && !is_backfilled(cell))
         };
-        let is_known = |cell: &u64| local_cell(*cell).is_some_and(|(mean, _)| mean != GAP);
+        let is_known = |cell: &u64| local_cell(*cell).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
         let (first, last) = (cells.clone().find(is_known)?, cells.rev().find(is_known)?);
         let departure_code = match ring.state {
             RecordedState::Left => 1_u8,
             RecordedState::Dead => 2,
             RecordedState::Up | RecordedState::Drained(_) | RecordedState::Suspected => 0,
         };
-        let cell_bytes = |cell| local_cell(cell).map_or([GAP, GAP], |(mean, max)| [mean, max]);
+        let cell_bytes = |cell| local_cell(cell).map_or([MISSING_SAMPLE, MISSING_SAMPLE], |(mean, max)| [mean, max]);
         let bytes: Vec<u8> = (first..=last).flat_map(cell_bytes).collect();
         let mut out = Writer::default();
         out.array(7);
@@ -262,7 +270,7 @@ impl History {
         Some(out.into_bytes())
     }
 
-    fn merge_piece(&mut self, now: Timestamp, sender: NodeId, piece: &[u8]) -> Result<(), CborError> {
+    fn merge_reply_piece(&mut self, now: Timestamp, sender: NodeId, piece: &[u8]) -> Result<(), CborError> {
         let Some(gap) = self.gap.filter(|gap| gap.peer == Some(sender) && !gap.is_finished) else {
             return Ok(());
         };
@@ -278,58 +286,67 @@ impl History {
         let mut has_new_data = false;
         for _ in 0..reader.array()? {
             let column = read_column(&mut reader)?;
-            if let Some(from) = self.fill_from_column(now, gap, &column) {
+            if let Some(from) = self.fill_gap_from_column(now, gap, &column) {
                 has_new_data = true;
-                let existing =
-                    self.backfilled.iter_mut().find(|range| range.to == gap.to && range.by == sender_name.as_str());
+                let existing = self
+                    .backfilled_ranges
+                    .iter_mut()
+                    .find(|range| range.to == gap.to && range.by == sender_name.as_str());
                 match existing {
                     Some(range) => range.from = range.from.min(from),
-                    None => self.backfilled.push(BackfilledRange { by: sender_name.to_string(), from, to: gap.to }),
+                    None => {
+                        self.backfilled_ranges.push(BackfilledRange { by: sender_name.to_string(), from, to: gap.to })
+                    }
                 }
             }
         }
-        let (is_complete, is_useful) = (is_last || next <= cursor, gap.is_useful || has_new_data);
+        let (is_complete, peer_supplied_data) = (is_last || next <= cursor, gap.peer_supplied_data || has_new_data);
         let has_new_data = gap.has_new_data || has_new_data;
         self.gap = if is_complete {
-            let remaining = if is_useful { self.uncovered(gap) } else { Some(gap) };
+            let remaining = if peer_supplied_data { self.remaining_gap(gap) } else { Some(gap) };
             // Move on to the next peer without counting this one as silent.
-            remaining.map(|remaining| Gap {
+            remaining.map(|remaining| HistoryGap {
                 is_finished: true,
-                silent_peers: gap.silent_peers.saturating_sub(1),
-                complete_replies: gap.complete_replies + 1,
+                silent_peer_count: gap.silent_peer_count.saturating_sub(1),
+                complete_reply_count: gap.complete_reply_count + 1,
                 ..remaining
             })
         } else {
-            Some(Gap { cursor: next, has_new_data, is_useful, ..gap })
+            Some(HistoryGap { cursor: next, has_new_data, peer_supplied_data, ..gap })
         };
         Ok(())
     }
 
     /// Narrows `gap` to the cells for which no host has data. One cell at either end does not count, because the
     /// cell boundaries of two daemons differ.
-    fn uncovered(&self, gap: Gap) -> Option<Gap> {
+    fn remaining_gap(&self, gap: HistoryGap) -> Option<HistoryGap> {
         const STEPS: u64 = STEPS_PER_CELL as u64;
         let oldest = (self.step / STEPS + 1).saturating_sub(self.cells as u64);
         let cells = gap.from.div_ceil(STEPS).max(oldest) + 1..(gap.to / STEPS).saturating_sub(1);
         let is_empty = |cell: &u64| {
             let mut columns = self.hosts.values().flat_map(|ring| ring.columns.iter().flatten());
-            columns.all(|column| column.cells.get(ring_index(*cell, self.cells)).is_none_or(|(mean, _)| *mean == GAP))
+            columns.all(|column| {
+                column.cells.get(ring_index(*cell, self.cells)).is_none_or(|(mean, _)| *mean == MISSING_SAMPLE)
+            })
         };
         let (first, last) = (cells.clone().find(is_empty)?, cells.rev().find(is_empty)?);
-        Gap::between((first - 1) * STEPS, (last + 2) * STEPS, &self.backfilled)
-            .map(|remaining| Gap { peer: gap.peer, ..remaining })
+        HistoryGap::between((first - 1) * STEPS, (last + 2) * STEPS, &self.backfilled_ranges)
+            .map(|remaining| HistoryGap { peer: gap.peer, ..remaining })
     }
 
     /// Fills gaps from `column`. Returns the first step covered, or `None` if nothing was new.
-    fn fill_from_column(&mut self, now: Timestamp, gap: Gap, column: &ReceivedColumn) -> Option<u64> {
+    fn fill_gap_from_column(&mut self, now: Timestamp, gap: HistoryGap, column: &ReceivedMetricColumn) -> Option<u64> {
         let (current_cell, cells) = (self.step / STEPS_PER_CELL as u64, self.cells);
-        let half_cell_seconds = STEP.as_secs() as u32 * STEPS_PER_CELL as u32 / 2;
+        let half_cell_seconds = STEP_DURATION.as_secs() as u32 * STEPS_PER_CELL as u32 / 2;
         let step = |cells_back: u32| {
-            self.step_ago(now, column.end_age.saturating_add(half_cell_seconds + cells_back * 2 * half_cell_seconds))
+            self.step_at_seconds_ago(
+                now,
+                column.last_cell_age_seconds.saturating_add(half_cell_seconds + cells_back * 2 * half_cell_seconds),
+            )
         };
         let new_cells: Vec<(u64, (u8, u8))> = (0_u32..)
             .zip(column.cells.chunks_exact(2).rev())
-            .filter(|(_, cell)| cell[0] != GAP)
+            .filter(|(_, cell)| cell[0] != MISSING_SAMPLE)
             .map(|(cells_back, cell)| (step(cells_back), (cell[0], cell[1])))
             .filter(|(step, _)| (gap.from..gap.to).contains(step))
             .map(|(step, cell)| (step / STEPS_PER_CELL as u64, cell))
@@ -343,7 +360,7 @@ impl History {
         ring.first_step = ring.first_step.min(first);
         let (stored, mut is_new) = (ring.cells_mut(column.metric, self.step, cells), false);
         for (cell, (mean, max)) in new_cells {
-            if let Some(stored) = stored.get_mut(ring_index(cell, cells)).filter(|stored| stored.0 == GAP) {
+            if let Some(stored) = stored.get_mut(ring_index(cell, cells)).filter(|stored| stored.0 == MISSING_SAMPLE) {
                 (*stored, is_new) = ((mean, max.max(mean)), true);
             }
         }
@@ -352,14 +369,14 @@ impl History {
 
     /// Adds a host that left or died during the gap. A peer could invent these, so they may not outnumber the live
     /// hosts.
-    fn add_departed_host(&mut self, now: Timestamp, column: &ReceivedColumn) -> bool {
+    fn add_departed_host(&mut self, now: Timestamp, column: &ReceivedMetricColumn) -> bool {
         let departed_count = self.hosts.values().filter(|ring| !ring.state.is_alive()).count();
         if column.departure_code == 0 || departed_count * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
             return false;
         }
         let state = if column.departure_code == 1 { RecordedState::Left } else { RecordedState::Dead };
-        let step = self.step_ago(now, column.last_sample_age).min(self.step);
-        self.hosts.insert(column.host, HostRing::new(column.name.clone(), step, state.clone()));
+        let step = self.step_at_seconds_ago(now, column.last_sample_age_seconds).min(self.step);
+        self.hosts.insert(column.host, HostRingBuffers::new(column.name.clone(), step, state.clone()));
         let (host, name) = (column.host, column.name.clone());
         push_event(
             &mut self.events,
@@ -371,7 +388,7 @@ impl History {
 
     /// The backfilled ranges and their sources.
     pub(super) fn backfilled_periods(&self, now: Timestamp) -> Vec<BackfilledPeriod> {
-        let seconds_ago = |step: u64| now.since(self.time_of(step)).as_secs();
+        let seconds_ago = |step: u64| now.since(self.time_of_step(step)).as_secs();
         let to_period = |to_period: &BackfilledRange| {
             Some(BackfilledPeriod {
                 name: to_period.by.parse().ok()?,
@@ -379,7 +396,7 @@ impl History {
                 until_seconds: seconds_ago(to_period.to),
             })
         };
-        self.backfilled.iter().filter_map(to_period).collect()
+        self.backfilled_ranges.iter().filter_map(to_period).collect()
     }
 }
 
@@ -390,13 +407,13 @@ fn encode_array(columns: &[Vec<u8>]) -> Vec<u8> {
     out.into_bytes()
 }
 
-fn write_cursor(out: &mut Writer, (id, metric): Cursor) {
+fn write_cursor(out: &mut Writer, (id, metric): BackfillCursor) {
     out.array(2);
     out.id(id);
     out.uint(metric);
 }
 
-fn read_cursor(reader: &mut Reader<'_>) -> Result<Cursor, CborError> {
+fn read_cursor(reader: &mut Reader<'_>) -> Result<BackfillCursor, CborError> {
     reader.expect_array(2)?;
     Ok((reader.id()?, reader.uint()?))
 }
@@ -413,15 +430,15 @@ fn read_request(payload: &[u8]) -> Result<BackfillRequest, CborError> {
     Ok(request)
 }
 
-fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ReceivedColumn<'a>, CborError> {
+fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ReceivedMetricColumn<'a>, CborError> {
     reader.expect_array(7)?;
-    Ok(ReceivedColumn {
+    Ok(ReceivedMetricColumn {
         host: reader.id()?,
         name: reader.name()?,
         departure_code: reader.uint()?,
-        last_sample_age: reader.uint()?,
-        metric: *SHARED_METRICS.get(reader.uint::<usize>()?).ok_or(CborError::OutOfRange)?,
-        end_age: reader.uint()?,
+        last_sample_age_seconds: reader.uint()?,
+        metric: *BACKFILLED_METRICS.get(reader.uint::<usize>()?).ok_or(CborError::OutOfRange)?,
+        last_cell_age_seconds: reader.uint()?,
         cells: reader.bytes()?,
     })
 }

@@ -1,26 +1,26 @@
 //! The recorded metrics and their one-byte encodings.
 
-use crate::facts::{Gpus, Presence, recent_load};
+use crate::facts::{Gpus, UserPresence, recent_load};
 use crate::model::HostView;
 
 /// Marks a missing sample.
-pub(super) const GAP: u8 = u8::MAX;
+pub(super) const MISSING_SAMPLE: u8 = u8::MAX;
 
 /// The largest encoded value.
-const BYTE_MAX: f64 = 254.0;
+const ENCODED_VALUE_MAX: f64 = 254.0;
 
 /// The load scale is nearly linear up to this percentage; above it, 32 steps double the value. Encoding uses a binary
 /// search because a logarithm would load libm into every daemon.
-const LOAD_KNEE: f64 = 6.25;
-const LOAD_STEP: f64 = 1.021_897_148_654_116_6;
+const LINEAR_LOAD_LIMIT_PERCENT: f64 = 6.25;
+const LOAD_SCALE_GROWTH_FACTOR: f64 = 1.021_897_148_654_116_6;
 
 fn decode_load(byte: u8) -> f64 {
-    LOAD_KNEE * (LOAD_STEP.powi(byte.into()) - 1.0)
+    LINEAR_LOAD_LIMIT_PERCENT * (LOAD_SCALE_GROWTH_FACTOR.powi(byte.into()) - 1.0)
 }
 
 /// The byte that encodes the nearest load.
 fn encode_load(load: f64) -> u8 {
-    let (mut low, mut high) = (0, GAP - 1);
+    let (mut low, mut high) = (0, MISSING_SAMPLE - 1);
     while low < high {
         let middle = low + (high - low) / 2;
         if decode_load(middle) < load {
@@ -76,7 +76,7 @@ impl Metric {
                 let total = gpus.list.len() as f64;
                 percent(total - gpus.free_count()? as f64, total)
             }
-            Self::Users => Presence::from_host(host).map(|presence| presence.users.into()),
+            Self::Users => UserPresence::from_host(host).map(|presence| presence.users.into()),
         }
     }
 
@@ -87,12 +87,12 @@ impl Metric {
             Self::Memory | Self::Gpus => value * 2.0,
             Self::Users => value,
         };
-        byte.round().clamp(0.0, BYTE_MAX) as u8
+        byte.round().clamp(0.0, ENCODED_VALUE_MAX) as u8
     }
 
     /// Decodes a value.
     pub(super) fn decode(self, byte: u8) -> Option<f64> {
-        let byte = Some(byte).filter(|byte| *byte != GAP)?;
+        let byte = Some(byte).filter(|byte| *byte != MISSING_SAMPLE)?;
         let scaled = f64::from(byte);
         Some(match self {
             Self::Load => decode_load(byte),

@@ -1,6 +1,6 @@
 //! The recent history of all hosts, without interpolation. This module does no I/O.
 //!
-//! Samples are [`STEP`] apart on the boot clock, so wall-clock changes have no effect and a suspend leaves a gap. The
+//! Samples are [`STEP_DURATION`] apart on the boot clock, so wall-clock changes have no effect and a suspend leaves a gap. The
 //! last ten minutes are kept in full. Older data is reduced to five-minute cells of mean and maximum. Each value takes
 //! one byte; [`Metric`] describes the scales.
 
@@ -20,17 +20,17 @@ use crate::facts::drain_of;
 use crate::model::{
     HistoryQuery, HistoryReply, HistorySpan, HostHistory, HostName, HostState, HostView, LabEvent, NodeId, Timestamp,
 };
-use backfill::{BackfilledRange, Gap};
+use backfill::{BackfilledRange, HistoryGap};
 pub use metric::Metric;
 pub use persistence::RestoreError;
 use problems::{OpenProblem, ProblemChange};
-use ring::{HostRing, RING_BYTES_MAX};
+use ring::{HostRingBuffers, RING_BYTES_MAX};
 
 /// The sample interval.
-pub const STEP: Duration = Duration::from_secs(5);
+pub const STEP_DURATION: Duration = Duration::from_secs(5);
 
 /// Samples kept at full resolution: ten minutes.
-const RECENT_SAMPLES: usize = 120;
+const RECENT_SAMPLE_COUNT: usize = 120;
 
 /// Samples per cell: five minutes.
 const STEPS_PER_CELL: usize = 60;
@@ -39,9 +39,9 @@ const STEPS_PER_CELL: usize = 60;
 const CELLS_PER_HOUR: usize = 12;
 
 /// Memory limit for all hosts together. At the limit, new hosts get no history.
-const BYTES_MAX: usize = 16 << 20;
+const HISTORY_BYTES_MAX: usize = 16 << 20;
 
-const HOSTS_MAX: usize = BYTES_MAX / RING_BYTES_MAX;
+const HOSTS_MAX: usize = HISTORY_BYTES_MAX / RING_BYTES_MAX;
 
 /// Limits on each event log in total and per host, so that a flapping host cannot evict the others' events.
 const EVENTS_MAX: usize = 2_000;
@@ -122,22 +122,22 @@ impl StateChange {
 #[derive(Clone, Debug)]
 pub struct History {
     /// The time of step 0.
-    origin: Timestamp,
+    step_zero_time: Timestamp,
     /// The step of the first sample.
     first_step: u64,
     /// The step of the latest sample.
     step: u64,
     cells: usize,
     records_users: bool,
-    hosts: BTreeMap<NodeId, HostRing>,
+    hosts: BTreeMap<NodeId, HostRingBuffers>,
     events: VecDeque<StateChange>,
     problem_events: VecDeque<ProblemChange>,
-    unrecorded_hosts: u32,
+    unrecorded_host_count: u32,
     /// Hosts first seen before this step were already running and get no "joined" event.
     startup_end_step: u64,
     /// The gap that is being backfilled.
-    gap: Option<Gap>,
-    backfilled: Vec<BackfilledRange>,
+    gap: Option<HistoryGap>,
+    backfilled_ranges: Vec<BackfilledRange>,
 }
 
 impl History {
@@ -147,7 +147,7 @@ impl History {
         let cells = usize::from(hours) * CELLS_PER_HOUR;
         let first_step = (cells * STEPS_PER_CELL) as u64;
         Self {
-            origin: now.before(STEP * u32::try_from(first_step).unwrap_or(u32::MAX)),
+            step_zero_time: now.before(STEP_DURATION * u32::try_from(first_step).unwrap_or(u32::MAX)),
             first_step,
             step: first_step,
             cells,
@@ -155,44 +155,44 @@ impl History {
             hosts: BTreeMap::new(),
             events: VecDeque::new(),
             problem_events: VecDeque::new(),
-            unrecorded_hosts: 0,
+            unrecorded_host_count: 0,
             startup_end_step: first_step + STARTUP_STEPS,
-            gap: Gap::between(0, first_step, &[]),
-            backfilled: Vec::new(),
+            gap: HistoryGap::between(0, first_step, &[]),
+            backfilled_ranges: Vec::new(),
         }
     }
 
     /// When the next sample is due.
     #[must_use]
-    pub fn due(&self) -> Timestamp {
-        self.time_of(self.step + 1)
+    pub fn next_sample_time(&self) -> Timestamp {
+        self.time_of_step(self.step + 1)
     }
 
-    fn time_of(&self, step: u64) -> Timestamp {
-        self.origin.after(STEP * u32::try_from(step).unwrap_or(u32::MAX))
+    fn time_of_step(&self, step: u64) -> Timestamp {
+        self.step_zero_time.after(STEP_DURATION * u32::try_from(step).unwrap_or(u32::MAX))
     }
 
     /// Records a sample of all hosts.
     pub fn record(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
-        self.advance(now.since(self.origin).as_secs() / STEP.as_secs());
-        self.unrecorded_hosts = 0;
+        self.advance_to_step(now.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs());
+        self.unrecorded_host_count = 0;
         for host in hosts {
             self.record_host(&host);
         }
-        self.mark_missing_dead();
+        self.mark_missing_hosts_dead();
         let oldest = self.step.saturating_sub((self.cells * STEPS_PER_CELL) as u64);
         // Short-lived hosts may be fake, so they expire early.
-        let newest = self.step.saturating_sub(RECENT_SAMPLES as u64);
-        self.hosts.retain(|_, ring| ring.last_step >= if ring.is_established() { oldest } else { newest });
+        let newest = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
+        self.hosts.retain(|_, ring| ring.last_step >= if ring.is_old_enough_for_cells() { oldest } else { newest });
         while self.events.front().is_some_and(|event| event.step < oldest) {
             self.events.pop_front();
         }
         self.problem_events.retain(|event| event.step >= oldest);
-        self.backfilled.retain(|range| range.ends_after(oldest));
+        self.backfilled_ranges.retain(|range| range.ends_after(oldest));
     }
 
     /// Marks hosts as dead that vanished while this daemon was down.
-    fn mark_missing_dead(&mut self) {
+    fn mark_missing_hosts_dead(&mut self) {
         if self.step < self.startup_end_step {
             return;
         }
@@ -208,7 +208,7 @@ impl History {
     }
 
     /// Advances the ring buffers to `target_step`, leaving gaps for skipped steps.
-    fn advance(&mut self, target_step: u64) {
+    fn advance_to_step(&mut self, target_step: u64) {
         let retained_steps = ((self.cells + 1) * STEPS_PER_CELL) as u64;
         for step in (self.step + 1).max(target_step.saturating_sub(retained_steps))..=target_step {
             for ring in self.hosts.values_mut() {
@@ -226,11 +226,11 @@ impl History {
             // A host that was never seen alive has no history.
             Entry::Vacant(_) if !state.is_alive() => return,
             Entry::Vacant(_) if !has_room => {
-                self.unrecorded_hosts += 1;
+                self.unrecorded_host_count += 1;
                 return;
             }
             Entry::Vacant(entry) => {
-                let ring = entry.insert(HostRing::new(host.name.clone(), self.step, state.clone()));
+                let ring = entry.insert(HostRingBuffers::new(host.name.clone(), self.step, state.clone()));
                 if self.step >= self.startup_end_step {
                     let event = StateChange {
                         step: self.step,
@@ -273,12 +273,12 @@ impl History {
     /// Answers a client's query.
     #[must_use]
     pub fn query(&self, now: Timestamp, query: &HistoryQuery) -> HistoryReply {
-        let seconds_ago = |step: u64| now.since(self.time_of(step)).as_secs();
+        let seconds_ago = |step: u64| now.since(self.time_of_step(step)).as_secs();
         let mut reply = HistoryReply {
             since_seconds: seconds_ago(
-                self.backfilled.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min),
+                self.backfilled_ranges.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min),
             ),
-            without: self.unrecorded_hosts,
+            without: self.unrecorded_host_count,
             hosts: Vec::new(),
             events: Vec::new(),
             heard_from: self.backfilled_periods(now),
@@ -291,7 +291,7 @@ impl History {
             HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
             HistoryQuery::Host(name) => {
                 // A host that changed its address has several ids.
-                let mut rings: Vec<&HostRing> = self.hosts.values().filter(|ring| ring.name == *name).collect();
+                let mut rings: Vec<&HostRingBuffers> = self.hosts.values().filter(|ring| ring.name == *name).collect();
                 rings.sort_by_key(|ring| std::cmp::Reverse(ring.last_step));
                 reply.hosts =
                     rings.into_iter().map(|ring| ring.to_host_history(self.step, self.cells, seconds_ago)).collect();
@@ -301,8 +301,8 @@ impl History {
                 reply.events = events.map(|(_, event)| event).collect();
             }
             HistoryQuery::Then(age_seconds) => {
-                let step = now.before(Duration::from_secs((*age_seconds).into())).since(self.origin).as_secs()
-                    / STEP.as_secs();
+                let step = now.before(Duration::from_secs((*age_seconds).into())).since(self.step_zero_time).as_secs()
+                    / STEP_DURATION.as_secs();
                 let step = step.min(self.step);
                 // Older cells have been overwritten.
                 if self.step.saturating_sub(step) <= (self.cells * STEPS_PER_CELL) as u64 {
@@ -318,7 +318,7 @@ impl History {
     fn snapshot_at(&self, step: u64, ended_seconds: u64) -> Vec<HostHistory> {
         let last_event = |host: &NodeId| self.events.iter().rfind(|event| event.host == *host && event.step <= step);
         let known = self.hosts.iter().filter(|(_, ring)| ring.first_step <= step);
-        let host = |(id, ring): (&NodeId, &HostRing)| {
+        let host = |(id, ring): (&NodeId, &HostRingBuffers)| {
             // Before its first event, a host was in that event's previous state.
             let earliest_state = self
                 .events
@@ -328,7 +328,7 @@ impl History {
                 .map(RecordedState::as_str);
             let state =
                 last_event(id).map(|event| event.new_state.as_str()).or(earliest_state).unwrap_or(ring.state.as_str());
-            let series = ring.values_at(step, self.step, self.cells);
+            let series = ring.values_at_step(step, self.step, self.cells);
             let has_samples = series.iter().any(|series| series.mean.iter().any(Option::is_some));
             // There is no sample for that time.
             let state = if matches!(state, "up" | "drained") && !has_samples { "unknown" } else { state };

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::backfill::{BackfilledRange, Gap};
-use super::metric::GAP;
+use super::backfill::{BackfilledRange, HistoryGap};
+use super::metric::MISSING_SAMPLE;
 use super::problems::{OpenProblem, ProblemChange};
-use super::ring::{HostRing, MetricRing, ring_index};
-use super::{History, Metric, RECENT_SAMPLES, RecordedState, STEP, STEPS_PER_CELL, StateChange};
+use super::ring::{HostRingBuffers, MetricRingBuffer, ring_index};
+use super::{History, Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_CELL, StateChange};
 use crate::facts::Severity;
 use crate::model::cbor::{Reader, Writer};
 use crate::model::{NodeId, Timestamp};
@@ -87,12 +87,12 @@ impl History {
     /// Serialises the history.
     #[must_use]
     pub fn save(&self) -> Vec<u8> {
-        let column = |column: &MetricRing| {
+        let column = |column: &MetricRingBuffer| {
             SavedColumn(
                 column.recent.iter().copied().chain(column.cells.iter().flat_map(|cell| [cell.0, cell.1])).collect(),
             )
         };
-        let host = |(id, ring): (&NodeId, &HostRing)| SavedHost {
+        let host = |(id, ring): (&NodeId, &HostRingBuffers)| SavedHost {
             id: *id.as_bytes(),
             name: ring.name.to_string(),
             since: ring.first_step,
@@ -124,37 +124,37 @@ impl History {
             events: self.events.iter().map(event).collect(),
             first: self.first_step,
             absent_from: self.gap.map(|gap| gap.from),
-            hearsay: self.backfilled.clone(),
+            hearsay: self.backfilled_ranges.clone(),
             problem_events: self.problem_events.iter().map(problem_event).collect(),
         });
         out.into_bytes()
     }
 
     /// Restores history that was saved `age` ago, keeping what fits the current retention. The time since is a gap.
-    pub fn restored(self, now: Timestamp, bytes: &[u8], age: Duration) -> Result<Self, RestoreError> {
+    pub fn restore_from_bytes(self, now: Timestamp, bytes: &[u8], age: Duration) -> Result<Self, RestoreError> {
         let Header { form: version } = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
         if version != u64::from(FORMAT_VERSION) {
             return Err(RestoreError::Format(version));
         }
         let saved: SavedHistory = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
-        if age.as_secs() >= STEP.as_secs() * (self.cells * STEPS_PER_CELL) as u64 {
+        if age.as_secs() >= STEP_DURATION.as_secs() * (self.cells * STEPS_PER_CELL) as u64 {
             return Ok(self);
         }
-        self.with_saved(now, saved, age).ok_or(RestoreError::Damaged)
+        self.restore_from_saved(now, saved, age).ok_or(RestoreError::Damaged)
     }
 
     /// Returns `None` if `saved` is inconsistent.
-    fn with_saved(mut self, now: Timestamp, saved: SavedHistory, age: Duration) -> Option<Self> {
-        let restart_step = saved.step.checked_add(age.as_secs() / STEP.as_secs())?;
+    fn restore_from_saved(mut self, now: Timestamp, saved: SavedHistory, age: Duration) -> Option<Self> {
+        let restart_step = saved.step.checked_add(age.as_secs() / STEP_DURATION.as_secs())?;
         let column = |SavedColumn(bytes): SavedColumn| {
-            let (recent, cells) = bytes.split_at_checked(RECENT_SAMPLES)?;
+            let (recent, cells) = bytes.split_at_checked(RECENT_SAMPLE_COUNT)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
             let fits = cells.is_empty() || cells.len() == saved.cells;
-            let cells = resized(&cells, saved.step, self.cells);
-            fits.then(|| Some(Box::new(MetricRing { recent: recent.try_into().ok()?, cells })))?
+            let cells = resize_cell_ring(&cells, saved.step, self.cells);
+            fits.then(|| Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, cells })))?
         };
         let host = |host: SavedHost| {
-            let mut ring = HostRing::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
+            let mut ring = HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
             ring.last_step = host.heard.clamp(ring.first_step, saved.step);
             let reopen = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
             ring.problems = host.problems.into_iter().map(reopen).collect();
@@ -183,21 +183,22 @@ impl History {
             saved.problem_events.into_iter().take(super::EVENTS_MAX).map(problem_event).collect::<Option<_>>()?;
         self.hosts = saved.hosts.into_iter().take(super::HOSTS_MAX).map(host).collect::<Option<BTreeMap<_, _>>>()?;
         self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(event).collect::<Option<_>>()?;
-        (self.step, self.first_step, self.backfilled) = (saved.step, saved.first, saved.hearsay);
-        self.origin = now.before(age + STEP * u32::try_from(saved.step).ok()?);
+        (self.step, self.first_step, self.backfilled_ranges) = (saved.step, saved.first, saved.hearsay);
+        self.step_zero_time = now.before(age + STEP_DURATION * u32::try_from(saved.step).ok()?);
         // Hosts in the first samples after a restart have not newly joined.
         self.startup_end_step = restart_step + super::STARTUP_STEPS;
-        self.gap = Gap::between(saved.absent_from.unwrap_or(saved.step + 1), restart_step, &self.backfilled);
+        self.gap =
+            HistoryGap::between(saved.absent_from.unwrap_or(saved.step + 1), restart_step, &self.backfilled_ranges);
         Some(self)
     }
 }
 
 /// Copies the newest cells that were complete at `step` into a ring of `len` cells.
-fn resized(old: &[(u8, u8)], step: u64, len: usize) -> Box<[(u8, u8)]> {
+fn resize_cell_ring(old: &[(u8, u8)], step: u64, len: usize) -> Box<[(u8, u8)]> {
     if old.is_empty() {
         return Box::default();
     }
-    let mut new = vec![(GAP, GAP); len];
+    let mut new = vec![(MISSING_SAMPLE, MISSING_SAMPLE); len];
     for cell in (0..step / STEPS_PER_CELL as u64).rev().take(len.min(old.len())) {
         new[ring_index(cell, len)] = old[ring_index(cell, old.len())];
     }

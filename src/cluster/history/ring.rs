@@ -2,34 +2,34 @@
 
 use std::collections::BTreeMap;
 
-use super::metric::GAP;
+use super::metric::MISSING_SAMPLE;
 use super::problems::OpenProblem;
-use super::{Metric, RECENT_SAMPLES, RecordedState, STEP, STEPS_PER_CELL};
+use super::{Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_CELL};
 use crate::model::{HistorySpan, HostHistory, HostName, MetricSeries};
 
 /// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
 /// data.
-const ESTABLISHED_STEPS: u64 = STEPS_PER_CELL as u64;
+const STEPS_BEFORE_CELL_ALLOCATION: u64 = STEPS_PER_CELL as u64;
 
 /// Size of one host over 24 hours: four metrics of 696 bytes, plus overhead.
 pub(super) const RING_BYTES_MAX: usize = 3 << 10;
 
 /// The samples of one metric.
 #[derive(Clone, Debug)]
-pub(super) struct MetricRing {
-    pub recent: [u8; RECENT_SAMPLES],
+pub(super) struct MetricRingBuffer {
+    pub recent: [u8; RECENT_SAMPLE_COUNT],
     /// Mean and maximum of each cell. Empty for a new host.
     pub cells: Box<[(u8, u8)]>,
 }
 
-impl Default for MetricRing {
+impl Default for MetricRingBuffer {
     fn default() -> Self {
-        Self { recent: [GAP; RECENT_SAMPLES], cells: Box::default() }
+        Self { recent: [MISSING_SAMPLE; RECENT_SAMPLE_COUNT], cells: Box::default() }
     }
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct HostRing {
+pub(super) struct HostRingBuffers {
     pub name: HostName,
     /// The steps of the first and the latest sample.
     pub first_step: u64,
@@ -38,35 +38,35 @@ pub(super) struct HostRing {
     /// By name.
     pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
-    pub columns: [Option<Box<MetricRing>>; Metric::ALL.len()],
+    pub columns: [Option<Box<MetricRingBuffer>>; Metric::ALL.len()],
 }
 
 pub(super) fn ring_index(step: u64, ring_len: usize) -> usize {
     (step % ring_len as u64) as usize
 }
 
-impl HostRing {
+impl HostRingBuffers {
     pub fn new(name: HostName, step: u64, state: RecordedState) -> Self {
         Self { name, first_step: step, last_step: step, state, problems: BTreeMap::new(), columns: Default::default() }
     }
 
     /// Whether the host has lived long enough to get cells.
-    pub fn is_established(&self) -> bool {
-        self.last_step - self.first_step >= ESTABLISHED_STEPS
+    pub fn is_old_enough_for_cells(&self) -> bool {
+        self.last_step - self.first_step >= STEPS_BEFORE_CELL_ALLOCATION
     }
 
     /// Starts an empty step. At a cell boundary, aggregates the finished cell.
     pub fn start_step(&mut self, step: u64, cells: usize) {
-        let is_established = self.is_established();
+        let is_old_enough_for_cells = self.is_old_enough_for_cells();
         for (metric, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
             if step.is_multiple_of(STEPS_PER_CELL as u64) && cells > 0 {
-                let is_new = column.cells.is_empty() && is_established;
+                let is_new = column.cells.is_empty() && is_old_enough_for_cells;
                 if is_new {
-                    column.cells = vec![(GAP, GAP); cells].into();
+                    column.cells = vec![(MISSING_SAMPLE, MISSING_SAMPLE); cells].into();
                 }
                 // For a new host, aggregate all recent samples.
-                for cells_back in 1..=if is_new { (RECENT_SAMPLES / STEPS_PER_CELL) as u64 } else { 1 } {
+                for cells_back in 1..=if is_new { (RECENT_SAMPLE_COUNT / STEPS_PER_CELL) as u64 } else { 1 } {
                     let Some(cell) = (step / STEPS_PER_CELL as u64).checked_sub(cells_back) else { break };
                     let aggregated =
                         column.aggregate(metric, cell * STEPS_PER_CELL as u64, (cell + 1) * STEPS_PER_CELL as u64);
@@ -75,14 +75,15 @@ impl HostRing {
                     }
                 }
             }
-            column.recent[ring_index(step, RECENT_SAMPLES)] = GAP;
+            column.recent[ring_index(step, RECENT_SAMPLE_COUNT)] = MISSING_SAMPLE;
         }
     }
 
     pub fn record(&mut self, step: u64, metric: Metric, value: Option<f64>) {
         let column = &mut self.columns[metric as usize];
         if let Some(value) = value {
-            column.get_or_insert_with(Box::default).recent[ring_index(step, RECENT_SAMPLES)] = metric.encode(value);
+            column.get_or_insert_with(Box::default).recent[ring_index(step, RECENT_SAMPLE_COUNT)] =
+                metric.encode(value);
         }
     }
 
@@ -90,7 +91,7 @@ impl HostRing {
     pub fn cells_mut(&mut self, metric: Metric, step: u64, cells: usize) -> &mut [(u8, u8)] {
         let column = self.columns[metric as usize].get_or_insert_with(Box::default);
         if column.cells.is_empty() {
-            column.cells = vec![(GAP, GAP); cells].into();
+            column.cells = vec![(MISSING_SAMPLE, MISSING_SAMPLE); cells].into();
             let current_cell_start = step / STEPS_PER_CELL as u64 * STEPS_PER_CELL as u64;
             if let Some(previous_cell_start) = current_cell_start.checked_sub(STEPS_PER_CELL as u64) {
                 column.cells[ring_index(previous_cell_start / STEPS_PER_CELL as u64, cells)] =
@@ -102,32 +103,38 @@ impl HostRing {
 
     /// The full history up to `step`.
     pub fn to_host_history(&self, step: u64, cells: usize, seconds_ago: impl Fn(u64) -> u64) -> HostHistory {
-        let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLES as u64));
+        let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64));
         let current_cell = step / STEPS_PER_CELL as u64;
         let first_cell = (self.first_step / STEPS_PER_CELL as u64).max((current_cell + 1).saturating_sub(cells as u64));
         HostHistory {
             name: self.name.clone(),
             state: self.state.as_str().to_owned(),
-            recent: self.span(STEP.as_secs() as u32, seconds_ago(step), |metric, column| MetricSeries {
-                figure: metric.name().to_owned(),
-                mean: (first..=step)
-                    .map(|step| metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLES)]))
-                    .collect(),
-                max: Vec::new(),
+            recent: self.build_history_span(STEP_DURATION.as_secs() as u32, seconds_ago(step), |metric, column| {
+                MetricSeries {
+                    figure: metric.name().to_owned(),
+                    mean: (first..=step)
+                        .map(|step| metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]))
+                        .collect(),
+                    max: Vec::new(),
+                }
             }),
-            day: self.span((STEP.as_secs() * STEPS_PER_CELL as u64) as u32, seconds_ago(step), |metric, column| {
-                let cell = |cell: u64| column.decode_cell(metric, cell, step, cells);
-                let (mean, max) = (first_cell..=current_cell).map(cell).unzip();
-                MetricSeries { figure: metric.name().to_owned(), mean, max }
-            }),
+            day: self.build_history_span(
+                (STEP_DURATION.as_secs() * STEPS_PER_CELL as u64) as u32,
+                seconds_ago(step),
+                |metric, column| {
+                    let cell = |cell: u64| column.decode_cell(metric, cell, step, cells);
+                    let (mean, max) = (first_cell..=current_cell).map(cell).unzip();
+                    MetricSeries { figure: metric.name().to_owned(), mean, max }
+                },
+            ),
         }
     }
 
-    fn span(
+    fn build_history_span(
         &self,
         step_seconds: u32,
         ended_seconds: u64,
-        series: impl Fn(Metric, &MetricRing) -> MetricSeries,
+        series: impl Fn(Metric, &MetricRingBuffer) -> MetricSeries,
     ) -> HistorySpan {
         let columns = Metric::ALL.into_iter().zip(&self.columns);
         let all_series = columns.filter_map(|(metric, column)| Some(series(metric, column.as_deref()?))).collect();
@@ -135,11 +142,11 @@ impl HostRing {
     }
 
     /// The values at `step`. `latest_step` is the step of the newest sample.
-    pub fn values_at(&self, step: u64, latest_step: u64, cells: usize) -> Vec<MetricSeries> {
-        let is_recent = latest_step.saturating_sub(step) < RECENT_SAMPLES as u64;
-        let series = |metric: Metric, column: &MetricRing| {
+    pub fn values_at_step(&self, step: u64, latest_step: u64, cells: usize) -> Vec<MetricSeries> {
+        let is_recent = latest_step.saturating_sub(step) < RECENT_SAMPLE_COUNT as u64;
+        let series = |metric: Metric, column: &MetricRingBuffer| {
             let (mean, max) = if is_recent {
-                (metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLES)]), None)
+                (metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]), None)
             } else {
                 column.decode_cell(metric, step / STEPS_PER_CELL as u64, latest_step, cells)
             };
@@ -149,19 +156,21 @@ impl HostRing {
                 max: max.into_iter().map(Some).collect(),
             }
         };
-        self.span(0, 0, series).figures
+        self.build_history_span(0, 0, series).figures
     }
 }
 
-impl MetricRing {
+impl MetricRingBuffer {
     /// Mean and maximum of a range of recent steps.
     fn aggregate(&self, metric: Metric, from: u64, to: u64) -> (u8, u8) {
-        let bytes = (from..to).map(|step| self.recent[ring_index(step, RECENT_SAMPLES)]).filter(|byte| *byte != GAP);
+        let bytes = (from..to)
+            .map(|step| self.recent[ring_index(step, RECENT_SAMPLE_COUNT)])
+            .filter(|byte| *byte != MISSING_SAMPLE);
         let values: Vec<f64> = bytes.clone().filter_map(|byte| metric.decode(byte)).collect();
         if values.is_empty() {
-            return (GAP, GAP);
+            return (MISSING_SAMPLE, MISSING_SAMPLE);
         }
-        (metric.encode(values.iter().sum::<f64>() / values.len() as f64), bytes.max().unwrap_or(GAP))
+        (metric.encode(values.iter().sum::<f64>() / values.len() as f64), bytes.max().unwrap_or(MISSING_SAMPLE))
     }
 
     /// Decoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
@@ -170,8 +179,8 @@ impl MetricRing {
         let stored = self.cells.get(ring_index(cell, cells.max(1))).copied();
         let (mean, max) = match stored.filter(|_| (cell + 1) * STEPS_PER_CELL as u64 <= step) {
             Some(stored) => stored,
-            None if step - from < RECENT_SAMPLES as u64 => self.aggregate(metric, from, to),
-            None => (GAP, GAP),
+            None if step - from < RECENT_SAMPLE_COUNT as u64 => self.aggregate(metric, from, to),
+            None => (MISSING_SAMPLE, MISSING_SAMPLE),
         };
         (metric.decode_rounded(mean), metric.decode_rounded(max))
     }

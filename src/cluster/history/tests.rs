@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::facts::{CheckLevel, CheckResult, Drain, HostFacts};
+use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
 use crate::model::{BackfillMessage, HostName, OptionalFacts};
 
 fn host(name: &str, load: f64) -> HostView {
@@ -33,9 +33,9 @@ const START: Timestamp = Timestamp::from_micros(77);
 /// Samples these hosts in each of `steps`.
 fn record_steps(history: &mut History, steps: std::ops::RangeInclusive<u32>, hosts: &[HostView]) -> Timestamp {
     for step in steps.clone() {
-        history.record(START.after(STEP * step), hosts.iter().cloned());
+        history.record(START.after(STEP_DURATION * step), hosts.iter().cloned());
     }
-    START.after(STEP * *steps.end())
+    START.after(STEP_DURATION * *steps.end())
 }
 
 fn host_history(history: &History, now: Timestamp, name: &str) -> HostHistory {
@@ -43,7 +43,7 @@ fn host_history(history: &History, now: Timestamp, name: &str) -> HostHistory {
 }
 
 #[test]
-fn keeps_recent_samples_and_downsamples_the_day() {
+fn history_keeps_recent_samples_and_downsamples_older() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 0..=180, &[host("a", 0.5)]);
     let now = record_steps(&mut history, 181..=240, &[host("a", 2.0)]);
@@ -82,7 +82,7 @@ fn state_changes_are_logged_with_reasons() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 0..=10, &[host("a", 0.5)]);
     let mut facts = HostFacts::default();
-    Drain::new("ada", "new disk", 60, Some(100)).add_to(&mut facts);
+    Drain::new("ada", "new disk", 60, Some(100)).add_to_facts(&mut facts);
     let drained = HostView { not_offered: true, further: facts.metadata_facts, ..host("a", 0.5) };
     record_steps(&mut history, 11..=20, &[drained]);
     record_steps(&mut history, 21..=30, &[host("a", 0.5), host("b", 1.0)]);
@@ -105,10 +105,11 @@ fn state_changes_are_logged_with_reasons() {
     );
 }
 
-fn host_with_checks(checks: &[(CheckLevel, &str, &str)]) -> [HostView; 1] {
-    let results: Vec<_> = checks.iter().map(|(level, name, message)| CheckResult::new(*level, name, message)).collect();
+fn host_with_checks(checks: &[(HealthCheckLevel, &str, &str)]) -> [HostView; 1] {
+    let results: Vec<_> =
+        checks.iter().map(|(level, name, message)| HealthCheckResult::new(*level, name, message)).collect();
     let mut facts = HostFacts::default();
-    CheckResult::add_all_to(&results, &mut facts);
+    HealthCheckResult::add_all_to(&results, &mut facts);
     [HostView { further: facts.metadata_facts, ..host("a", 0.5) }]
 }
 
@@ -120,12 +121,12 @@ fn event_texts(history: &History, now: Timestamp) -> Vec<String> {
 #[test]
 fn each_problem_logs_start_escalation_and_end() {
     let mut history = History::new(START, 24, false);
-    let reboot = (CheckLevel::Warning, "reboot", "due");
+    let reboot = (HealthCheckLevel::Warning, "reboot", "due");
     record_steps(&mut history, 0..=10, &host_with_checks(&[reboot]));
-    record_steps(&mut history, 11..=15, &host_with_checks(&[reboot, (CheckLevel::Warning, "swap", "20 %")]));
-    record_steps(&mut history, 16..=20, &host_with_checks(&[reboot, (CheckLevel::Warning, "swap", "30 %")]));
-    record_steps(&mut history, 21..=25, &host_with_checks(&[(CheckLevel::Failing, "swap", "90 %"), reboot]));
-    record_steps(&mut history, 26..=30, &host_with_checks(&[(CheckLevel::Drained, "swap", "90 %"), reboot]));
+    record_steps(&mut history, 11..=15, &host_with_checks(&[reboot, (HealthCheckLevel::Warning, "swap", "20 %")]));
+    record_steps(&mut history, 16..=20, &host_with_checks(&[reboot, (HealthCheckLevel::Warning, "swap", "30 %")]));
+    record_steps(&mut history, 21..=25, &host_with_checks(&[(HealthCheckLevel::Failing, "swap", "90 %"), reboot]));
+    record_steps(&mut history, 26..=30, &host_with_checks(&[(HealthCheckLevel::Drained, "swap", "90 %"), reboot]));
     let now = record_steps(&mut history, 31..=40, &host_with_checks(&[reboot]));
     let expected = ["warning reboot: due", "warning swap: 20 %", "failing swap: 90 %", "recovered swap"];
     assert_eq!(event_texts(&history, now), expected);
@@ -135,12 +136,12 @@ fn each_problem_logs_start_escalation_and_end() {
 #[test]
 fn restarts_neither_end_nor_repeat_problems() {
     let mut history = History::new(START, 24, false);
-    let failing = host_with_checks(&[(CheckLevel::Failing, "sshd", "refuses")]);
+    let failing = host_with_checks(&[(HealthCheckLevel::Failing, "sshd", "refuses")]);
     record_steps(&mut history, 0..=10, &failing);
     record_steps(&mut history, 11..=90, &[HostView { state: HostState::Left, ..failing[0].clone() }]);
     record_steps(&mut history, 91..=115, &host_with_checks(&[]));
     let now = record_steps(&mut history, 116..=120, &failing);
-    let mut history = History::new(now, 24, false).restored(now, &history.save(), Duration::ZERO).unwrap();
+    let mut history = History::new(now, 24, false).restore_from_bytes(now, &history.save(), Duration::ZERO).unwrap();
     record_steps(&mut history, 121..=145, &host_with_checks(&[]));
     let now = record_steps(&mut history, 146..=150, &failing);
     assert_eq!(event_texts(&history, now), ["failing sshd: refuses", "left ", "back "]);
@@ -152,7 +153,7 @@ fn flapping_check_evicts_no_state_change() {
     record_steps(&mut history, 0..=9, &[]);
     let mut now = START;
     for step in 10..200 {
-        let level = if step % 2 == 0 { CheckLevel::Warning } else { CheckLevel::Failing };
+        let level = if step % 2 == 0 { HealthCheckLevel::Warning } else { HealthCheckLevel::Failing };
         now = record_steps(&mut history, step..=step, &host_with_checks(&[(level, "fan", "slow")]));
     }
     let events = event_texts(&history, now);
@@ -169,24 +170,26 @@ fn restart_restores_history_with_downtime_gap() {
     // After a reboot, the boot clock differs.
     let start = Timestamp::from_micros(3_000_000);
     let new_history = || History::new(start, 24, false);
-    let restored = new_history().restored(start, &history.save(), Duration::ZERO).unwrap();
+    let restored = new_history().restore_from_bytes(start, &history.save(), Duration::ZERO).unwrap();
     assert_eq!((host_history(&restored, start, "a"), restored.query(start, &HistoryQuery::Events).events), before);
-    let mut later = new_history().restored(start, &history.save(), STEP * 20).unwrap();
+    let mut later = new_history().restore_from_bytes(start, &history.save(), STEP_DURATION * 20).unwrap();
     later.record(start, [host("a", 0.5), host("b", 1.0), host("c", 0.0)].into_iter());
     let recent = &host_history(&later, start, "a").recent.figures[0].mean;
     assert_eq!(recent[99..], [vec![Some(49)], vec![None; 19], vec![Some(49)]].concat()[..21]);
     let events = later.query(start, &HistoryQuery::Events).events;
     let events: Vec<&str> = events.iter().map(|event| event.what.as_str()).collect();
     assert_eq!(events, ["dead", "back"], "c may have joined before the restart");
-    assert!(new_history().restored(start, &history.save(), Duration::from_secs(90_000)).unwrap().hosts.is_empty());
-    let error = |bytes: &[u8]| new_history().restored(start, bytes, Duration::ZERO).unwrap_err();
+    assert!(
+        new_history().restore_from_bytes(start, &history.save(), Duration::from_secs(90_000)).unwrap().hosts.is_empty()
+    );
+    let error = |bytes: &[u8]| new_history().restore_from_bytes(start, bytes, Duration::ZERO).unwrap_err();
     assert_eq!(error(&history.save()[..900]), RestoreError::Damaged);
     assert_eq!(error(b"nonsense"), RestoreError::Damaged);
     assert_eq!(error(b"\xa1\x64form\x03"), RestoreError::Format(3));
 }
 
 #[test]
-fn restore_adapts_to_changed_retention() {
+fn restored_history_adapts_to_changed_retention() {
     let mut history = History::new(START, 2, false);
     let mut now = START;
     for cell in 0..31 {
@@ -195,13 +198,14 @@ fn restore_adapts_to_changed_retention() {
     let day = |history: &History| -> Vec<u16> {
         host_history(history, now, "a").day.figures[0].mean.iter().flatten().copied().collect()
     };
-    let restored = |hours| History::new(now, hours, false).restored(now, &history.save(), Duration::ZERO).unwrap();
+    let restored =
+        |hours| History::new(now, hours, false).restore_from_bytes(now, &history.save(), Duration::ZERO).unwrap();
     assert_eq!(day(&restored(1)), day(&history)[12..]);
     assert!(day(&restored(24)).ends_with(&day(&history)));
 }
 
 #[test]
-fn events_survive_a_rename() {
+fn events_are_kept_when_host_is_renamed() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 10..=20, &[host("a", 0.5)]);
     let name: HostName = "a.example.edu".parse().unwrap();
@@ -215,11 +219,12 @@ fn backfill_continues_until_the_gap_is_covered() {
     hosts.sort_by_key(|host| host.id);
     // Seven peers have the last ten minutes; the eighth has the whole hour, so the ninth is not needed.
     let mut peers = [600, 600, 600, 600, 600, 600, 600, 0, 0].map(|first| {
-        let mut peer = History::new(START.after(STEP * first), 1, false);
+        let mut peer = History::new(START.after(STEP_DURATION * first), 1, false);
         record_steps(&mut peer, first..=720, &hosts);
         peer
     });
-    let (mut history, local_id) = (History::new(START.after(STEP * 720), 1, false), NodeId::from_bytes([0; 6]));
+    let (mut history, local_id) =
+        (History::new(START.after(STEP_DURATION * 720), 1, false), NodeId::from_bytes([0; 6]));
     let mut queried_peers = Vec::new();
     for step in 720..=770 {
         let now = record_steps(&mut history, step..=step, &hosts);
@@ -235,7 +240,7 @@ fn backfill_continues_until_the_gap_is_covered() {
         }
     }
     assert_eq!(queried_peers, [0, 1, 2, 3, 4, 5, 6, 7]);
-    assert_eq!(host_history(&history, START.after(STEP * 770), "a").day.figures[0].mean, [Some(49); 12]);
+    assert_eq!(host_history(&history, START.after(STEP_DURATION * 770), "a").day.figures[0].mean, [Some(49); 12]);
 }
 
 #[test]
@@ -244,11 +249,11 @@ fn host_lost_during_downtime_is_marked_dead() {
     record_steps(&mut history, 1..=130, &[host("a", 0.5), host("b", 1.0)]);
     let start = Timestamp::from_micros(3_000_000);
     let empty = History::new(start, 24, false);
-    let mut restored = empty.restored(start, &history.save(), STEP * 20).unwrap();
+    let mut restored = empty.restore_from_bytes(start, &history.save(), STEP_DURATION * 20).unwrap();
     for step in 0..20 {
-        restored.record(start.after(STEP * step), [host("a", 0.5)].into_iter());
+        restored.record(start.after(STEP_DURATION * step), [host("a", 0.5)].into_iter());
     }
-    let now = start.after(STEP * 19);
+    let now = start.after(STEP_DURATION * 19);
     assert_eq!(
         (host_history(&restored, now, "a").state.as_str(), host_history(&restored, now, "b").state.as_str()),
         ("up", "dead")
@@ -272,7 +277,7 @@ fn run_backfill(
     let (local_id, neighbour) = (host("b", 0.0).id, host("a", 0.0).id);
     let mut pieces = 0;
     for step in 0..steps {
-        let now = start.after(STEP * step);
+        let now = start.after(STEP_DURATION * step);
         responder.record(now, hosts.iter().cloned());
         requester.record(now, hosts.iter().cloned());
         let Some((to, request)) = requester.next_backfill_request(now, local_id, || vec![neighbour]) else { continue };
@@ -284,7 +289,7 @@ fn run_backfill(
             pieces += 1;
         }
     }
-    (pieces, start.after(STEP * (steps - 1)))
+    (pieces, start.after(STEP_DURATION * (steps - 1)))
 }
 
 #[test]
@@ -295,7 +300,7 @@ fn new_host_backfills_history_and_records_source() {
     record_steps(&mut responder, 0..=1_799, &[hosts_with_load(0.5), vec![host("ddd", 1.0)]].concat());
     record_steps(&mut responder, 1_800..=3_599, &[hosts_with_load(2.0), vec![dead]].concat());
     // Start two minutes into one of the peer's cells.
-    let start = START.after(STEP * 3_624);
+    let start = START.after(STEP_DURATION * 3_624);
     let mut requester = History::new(start, 24, false);
     let (pieces, now) = run_backfill(&mut requester, &mut responder, start, 60, &hosts_with_load(2.0));
     assert!(pieces <= 8, "{pieces} for 4 hosts over 5 hours");
@@ -319,13 +324,13 @@ fn new_host_backfills_history_and_records_source() {
     );
     // Backfilled data is not recent data, and is not passed on.
     assert_eq!(reply.hosts[0].recent.figures[0].mean.iter().flatten().count(), 60);
-    let later = now.after(STEP);
+    let later = now.after(STEP_DURATION);
     let mut third = History::new(later, 24, false);
     let (_, now) = run_backfill(&mut third, &mut requester, later, 60, &hosts_with_load(2.0));
     let known = host_history(&third, now, "a").day.figures[0].mean.iter().flatten().count();
     assert!(known <= 3, "only first-hand cells expected: {known}");
     // The source is saved too.
-    let restored = History::new(now, 24, false).restored(now, &requester.save(), Duration::ZERO).unwrap();
+    let restored = History::new(now, 24, false).restore_from_bytes(now, &requester.save(), Duration::ZERO).unwrap();
     assert_eq!(restored.query(now, &HistoryQuery::Events).heard_from.len(), 1);
 }
 
@@ -336,27 +341,29 @@ fn backfill_fills_downtime_and_keeps_local_data() {
     record_steps(&mut earlier_history, 0..=600, &hosts_with_load(0.5));
     record_steps(&mut responder, 0..=600, &hosts_with_load(4.0));
     record_steps(&mut responder, 601..=1_200, &hosts_with_load(1.0));
-    let start = START.after(STEP * 1_201);
-    let mut requester = History::new(start, 24, false).restored(start, &earlier_history.save(), STEP * 601).unwrap();
+    let start = START.after(STEP_DURATION * 1_201);
+    let mut requester =
+        History::new(start, 24, false).restore_from_bytes(start, &earlier_history.save(), STEP_DURATION * 601).unwrap();
     let (_, now) = run_backfill(&mut requester, &mut responder, start, 120, &hosts_with_load(2.0));
     let day = &host_history(&requester, now, "a").day.figures[0].mean;
     assert_eq!((day[3], day[15], day[21]), (Some(49), Some(100), Some(198)), "{day:?}");
     // A short restart needs no backfill.
-    let start = now.after(STEP);
-    let mut upgraded = History::new(start, 24, false).restored(start, &requester.save(), STEP).unwrap();
+    let start = now.after(STEP_DURATION);
+    let mut upgraded =
+        History::new(start, 24, false).restore_from_bytes(start, &requester.save(), STEP_DURATION).unwrap();
     assert_eq!(run_backfill(&mut upgraded, &mut responder, start, 60, &hosts_with_load(2.0)).0, 0);
 }
 
 #[test]
-fn backfill_waits_for_peers_and_skips_empty_ones() {
+fn backfill_waits_for_a_peer_that_has_history() {
     let (new_peer_id, old_peer_id) = (host("a", 0.0).id, host("cc", 0.0).id);
     let hosts = [host("a", 0.5), host("b", 0.0), host("cc", 0.5)];
     let mut responder = History::new(START, 24, false);
     record_steps(&mut responder, 0..=1_200, &hosts);
-    let start = START.after(STEP * 1_200);
+    let start = START.after(STEP_DURATION * 1_200);
     let mut new_histories = [History::new(start, 24, false), History::new(start, 24, false)];
     for step in 0..120 {
-        let now = start.after(STEP * step);
+        let now = start.after(STEP_DURATION * step);
         new_histories.iter_mut().for_each(|history| history.record(now, hosts.iter().cloned()));
         responder.record(now, hosts.iter().cloned());
         let [requester, new_peer] = &mut new_histories;
@@ -368,7 +375,7 @@ fn backfill_waits_for_peers_and_skips_empty_ones() {
             requester.handle_backfill(now, to, &piece, &mut 0);
         }
     }
-    let periods = new_histories[0].query(start.after(STEP * 119), &HistoryQuery::Events).heard_from;
+    let periods = new_histories[0].query(start.after(STEP_DURATION * 119), &HistoryQuery::Events).heard_from;
     assert_eq!(periods.iter().map(|period| period.name.as_str()).collect::<Vec<_>>(), ["cc"]);
 }
 
@@ -378,7 +385,7 @@ fn backfill_stops_after_five_silent_peers() {
     let ids: Vec<NodeId> = (1..=9).map(|id| NodeId::from_bytes([id; 6])).collect();
     let mut queried_peers = Vec::new();
     for step in 0..100 {
-        let now = START.after(STEP * step);
+        let now = START.after(STEP_DURATION * step);
         history.record(now, [host("a", 0.5)].into_iter());
         queried_peers
             .extend(history.next_backfill_request(now, ids[7], || ids.clone()).map(|(id, _)| id.as_bytes()[0]));
@@ -388,8 +395,8 @@ fn backfill_stops_after_five_silent_peers() {
 }
 
 /// A new daemon that has sent a request to a malicious peer.
-fn with_malicious_peer() -> (History, Timestamp, NodeId) {
-    let mut history = History::new(START.after(STEP * 200), 24, false);
+fn history_with_malicious_peer() -> (History, Timestamp, NodeId) {
+    let mut history = History::new(START.after(STEP_DURATION * 200), 24, false);
     let now = record_steps(&mut history, 200..=210, &[host("a", 0.5), host("b", 0.5)]);
     let malicious_peer = host("a", 0.5).id;
     history.next_backfill_request(now, host("b", 0.5).id, || vec![malicious_peer]).unwrap();
@@ -398,7 +405,7 @@ fn with_malicious_peer() -> (History, Timestamp, NodeId) {
 
 #[test]
 fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
-    let (mut history, now, malicious_peer) = with_malicious_peer();
+    let (mut history, now, malicious_peer) = history_with_malicious_peer();
     let mut responder = History::new(START, 24, false);
     let fake_hosts = |state| {
         (0..200_u32).map(move |id| HostView {
@@ -419,7 +426,7 @@ fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
 }
 
 #[test]
-fn latest_series_comes_first_after_address_change() {
+fn query_lists_newest_series_first_after_address_change() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 1..=10, &[host("a", 0.5)]);
     let moved = |id: u8| HostView { id: NodeId::from_bytes([id; 6]), ..host("a", 2.0) };
@@ -438,9 +445,9 @@ fn fake_hosts_do_not_evict_existing_history() {
         name: format!("x{number}").parse().unwrap(),
         ..host("x", 0.5)
     });
-    history.record(START.after(STEP * 131), fake_hosts.chain([host("a", 0.5)]));
+    history.record(START.after(STEP_DURATION * 131), fake_hosts.chain([host("a", 0.5)]));
     assert_eq!(history.hosts.len(), HOSTS_MAX);
-    let now = START.after(STEP * 131);
+    let now = START.after(STEP_DURATION * 131);
     assert_eq!(history.query(now, &HistoryQuery::Events).without, 16_384 - HOSTS_MAX as u32 + 1);
     assert_eq!(host_history(&history, now, "a").recent.figures[0].mean.len(), 120);
     // Ten minutes later there is room for new hosts.
@@ -459,22 +466,22 @@ proptest! {
 
     #[test]
     fn malformed_backfill_messages_are_ignored(pieces in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..60), 1..9)) {
-        let (mut history, now, malicious_peer) = with_malicious_peer();
+        let (mut history, now, malicious_peer) = history_with_malicious_peer();
         for piece in pieces {
             history.handle_backfill(now, malicious_peer, &BackfillMessage::Told(piece.clone().into()), &mut 0);
             history.handle_backfill(now, malicious_peer, &BackfillMessage::Asked(piece.into()), &mut 0);
         }
-        prop_assert!(history.hosts.len() == 2 && history.events.is_empty() && history.backfilled.is_empty());
+        prop_assert!(history.hosts.len() == 2 && history.events.is_empty() && history.backfilled_ranges.is_empty());
     }
 
     #[test]
-    fn arbitrary_columns_never_change_local_samples(
+    fn arbitrary_backfill_data_never_changes_local_samples(
         columns in proptest::collection::vec(
             (any::<bool>(), 0_u8..4, any::<u32>(), 0_u8..4, prop_oneof![0_u32..9_000, any::<u32>()], any::<Vec<u8>>()),
             0..9,
         ),
     ) {
-        let (mut history, now, malicious_peer) = with_malicious_peer();
+        let (mut history, now, malicious_peer) = history_with_malicious_peer();
         let before = host_history(&history, now, "a").recent.figures;
         let mut out = crate::model::cbor::Writer::default();
         let first_position = |out: &mut crate::model::cbor::Writer| {
@@ -499,19 +506,19 @@ proptest! {
             out.bytes(&cells);
         }
         history.handle_backfill(now, malicious_peer, &BackfillMessage::Told(out.into_bytes().into()), &mut 0);
-        prop_assert!(history.backfilled.len() == 1 && history.hosts.len() <= 4);
+        prop_assert!(history.backfilled_ranges.len() == 1 && history.hosts.len() <= 4);
         for (old_peer_id, new) in before.iter().zip(host_history(&history, now, "a").recent.figures) {
             prop_assert!(old_peer_id.mean.iter().flatten().eq(new.mean.iter().flatten()));
         }
     }
 
     #[test]
-    fn cell_means_match_samples_within_tolerance(loads in proptest::collection::vec(0.0_f64..8.0, 300..400)) {
+    fn downsampled_means_match_samples_within_tolerance(loads in proptest::collection::vec(0.0_f64..8.0, 300..400)) {
         let mut history = History::new(START, 24, false);
         for (step, load) in loads.iter().enumerate() {
-            history.record(START.after(STEP * step as u32), [host("a", *load)].into_iter());
+            history.record(START.after(STEP_DURATION * step as u32), [host("a", *load)].into_iter());
         }
-        let now = START.after(STEP * (loads.len() as u32 - 1));
+        let now = START.after(STEP_DURATION * (loads.len() as u32 - 1));
         let day = &host_history(&history, now, "a").day.figures[0].mean;
         for (cell, recorded) in day.iter().enumerate() {
             let samples = &loads[cell * STEPS_PER_CELL..loads.len().min((cell + 1) * STEPS_PER_CELL)];
@@ -523,7 +530,7 @@ proptest! {
 }
 
 #[test]
-fn cell_means_stay_accurate_after_ring_wraps() {
+fn downsampled_means_stay_accurate_after_buffer_wraps() {
     const DAY: u32 = 17_280;
     // The test also passes with 500 hosts, but takes ten times as long.
     let hosts = 50;
@@ -543,11 +550,11 @@ fn cell_means_stay_accurate_after_ring_wraps() {
             load1_hundredths: Some((load(index, step) * 100.0).round() as u32),
             ..view.clone()
         });
-        history.record(START.after(STEP * step), samples);
+        history.record(START.after(STEP_DURATION * step), samples);
     }
     for (index, view) in views.iter().enumerate() {
         let text = view.name.as_str();
-        let day = &host_history(&history, START.after(STEP * last), text).day.figures[0].mean;
+        let day = &host_history(&history, START.after(STEP_DURATION * last), text).day.figures[0].mean;
         assert_eq!(day.len(), 288);
         for (cell, recorded) in day.iter().rev().enumerate() {
             let end = last + 1 - cell as u32 * STEPS_PER_CELL as u32;

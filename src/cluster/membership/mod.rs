@@ -1,6 +1,6 @@
 //! Combines the gossip state machine ([`Node`]) with the secure transport ([`Session`]). This module does no I/O.
 //!
-//! Like quinn-proto's `Endpoint`, it takes datagrams and timer events and returns actions. The daemon and each
+//! Like quinn-proto's `ReservationEndpoint`, it takes datagrams and timer events and returns actions. The daemon and each
 //! simulated host drive it from an event loop:
 //!
 //! ```text
@@ -23,21 +23,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::cluster::auth::SessionKeys;
-use crate::cluster::gossip::{Event, Identity, Input, Node, Output, Settings};
-use crate::cluster::session::{Keyring, Opened, Reject, Sealed, Session};
+use crate::cluster::gossip::{Event, Identity, Node, NodeInput, NodeOutput, Settings};
+use crate::cluster::session::{DecryptedDatagram, EncryptedDatagrams, Keyring, RejectReason, Session};
 use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts};
 use crate::model::{
     BackfillMessage, Body, Claim, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId,
     Timestamp,
 };
 
-use crate::model::reservation::Topic;
-use crate::scheduler::reservation::endpoint::Endpoint;
+use crate::model::reservation::SubscriptionTopic;
+use crate::scheduler::reservation::endpoint::ReservationEndpoint;
 use unsent::UnsentMessages;
 
 /// A datagram that was queued for longer is dropped: this process was stopped, and repair will fetch the contents
 /// again.
-const LAG_MAX: Duration = Duration::from_secs(1);
+const RECEIVE_QUEUE_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The values that the I/O layer supplies at each start.
 #[derive(Clone, Debug)]
@@ -52,20 +52,20 @@ pub struct StartParams {
 
 /// The result of receiving a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receipt {
+pub enum ReceiveOutcome {
     /// It was encrypted for this host and was decrypted.
     Accepted,
     /// A hello, which any listener at this address may answer.
     Hello,
-    /// It was rejected and counted in [`Session::rejects`].
-    Rejected(Reject),
+    /// It was rejected and counted in [`Session::reject_counts`].
+    Rejected(RejectReason),
 }
 
 /// An action for the I/O layer.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub enum IoAction {
     /// Send datagrams.
-    Transmit(Transmit),
+    Transmission(Transmission),
     /// Sample this host's metrics and respond with [`Membership::publish`].
     Measure,
     /// Generate a session from system entropy and respond with [`Membership::start_session`].
@@ -78,20 +78,20 @@ pub enum Action {
 
 /// Encrypted datagrams to send.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Transmit {
+pub struct Transmission {
     /// The source port and address.
-    pub source: Source,
+    pub source: TransmitSource,
     /// The destination.
     pub to: SocketAddr,
     /// Each is one UDP payload.
     pub datagrams: Vec<Vec<u8>>,
     /// What they contain.
-    pub content: Content,
+    pub content: TransmitContent,
 }
 
 /// The source of outgoing datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum TransmitSource {
     /// A reply, sent from the port and, if known, the address that received the request.
     Reply(Option<IpAddr>),
     /// An unsolicited message, sent from the next port up.
@@ -100,23 +100,23 @@ pub enum Source {
 
 /// The content of outgoing datagrams.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Content {
+pub enum TransmitContent {
     /// A gossip message.
     Message(Message),
     /// A hello, which starts a handshake.
     Hello,
     /// The response to a hello.
     Welcome,
-    /// A notice that a counter was reused; see [`Session::take_notices`].
+    /// A notice that a counter was reused; see [`Session::take_replay_notices`].
     Notice,
 }
 
 /// An entry in the action queue.
 #[derive(Clone, Debug)]
 enum QueuedAction {
-    Transmit(Transmit),
+    Transmission(Transmission),
     /// An output of the state machine, with the local address that received the request.
-    Output(Option<IpAddr>, Output),
+    Output(Option<IpAddr>, NodeOutput),
     /// The session is exhausted.
     SessionExhausted,
     Backfill(NodeId, BackfillMessage),
@@ -130,12 +130,12 @@ pub struct Membership {
     queue: VecDeque<QueuedAction>,
     unsent: UnsentMessages,
     /// The outputs of the current step.
-    outputs: Vec<Output>,
-    is_mute: bool,
+    outputs: Vec<NodeOutput>,
+    is_messaging_disabled: bool,
     /// Whether the host is leaving, so that no message can wait for a handshake.
     is_leaving: bool,
-    silent_family: Option<Family>,
-    reservations: Endpoint,
+    unresponsive_ip_family: Option<Family>,
+    reservations: ReservationEndpoint,
     gpus: GpuPublisher,
 }
 
@@ -151,8 +151,14 @@ impl Membership {
         params: StartParams,
     ) -> Self {
         let StartParams { keys, wall_seconds, seed } = params;
-        let session =
-            Session::new(now, network, keyring, settings.allowed_networks.clone(), settings.max_datagram, keys.clone());
+        let session = Session::new(
+            now,
+            network,
+            keyring,
+            settings.allowed_networks.clone(),
+            settings.max_datagram_bytes,
+            keys.clone(),
+        );
         let node = Node::new(now, settings, identity, keys, wall_seconds, seed);
         Self {
             node,
@@ -160,10 +166,10 @@ impl Membership {
             queue: VecDeque::new(),
             unsent: UnsentMessages::default(),
             outputs: Vec::new(),
-            is_mute: false,
+            is_messaging_disabled: false,
             is_leaving: false,
-            silent_family: None,
-            reservations: Endpoint::new(now),
+            unresponsive_ip_family: None,
+            reservations: ReservationEndpoint::new(now),
             gpus: GpuPublisher::default(),
         }
     }
@@ -188,7 +194,7 @@ impl Membership {
 
     /// Handles the deadline. Receive all queued datagrams first, so that they are not mistaken for silence.
     pub fn tick(&mut self, now: Timestamp) {
-        self.step(now, Input::Tick);
+        self.handle_input(now, NodeInput::Tick);
     }
 
     /// Handles a datagram from `from` to a local address, which was queued in the socket for `lag`.
@@ -199,47 +205,47 @@ impl Membership {
         to: Option<IpAddr>,
         lag: Duration,
         bytes: &[u8],
-    ) -> Receipt {
-        if lag > LAG_MAX {
-            return Receipt::Rejected(self.session.reject_late(from));
+    ) -> ReceiveOutcome {
+        if lag > RECEIVE_QUEUE_DELAY_MAX {
+            return ReceiveOutcome::Rejected(self.session.reject_delayed_datagram(from));
         }
         let opened = self.session.open(now, from, bytes);
-        let (is_exhausted, notices) = (self.session.is_exhausted(), self.session.take_notices());
-        if self.is_mute {
+        let (is_exhausted, notices) = (self.session.is_exhausted(), self.session.take_replay_notices());
+        if self.is_messaging_disabled {
             return match opened {
-                Ok(Opened::Message { .. } | Opened::Welcome { .. }) => Receipt::Accepted,
-                Ok(Opened::Hello { .. }) => Receipt::Hello,
-                Err(reason) => Receipt::Rejected(reason),
+                Ok(DecryptedDatagram::Message { .. } | DecryptedDatagram::Welcome { .. }) => ReceiveOutcome::Accepted,
+                Ok(DecryptedDatagram::Hello { .. }) => ReceiveOutcome::Hello,
+                Err(reason) => ReceiveOutcome::Rejected(reason),
             };
         }
-        let notice = |(to, notice)| transmit(Source::NextPort, to, vec![notice], Content::Notice);
+        let notice = |(to, notice)| transmit(TransmitSource::NextPort, to, vec![notice], TransmitContent::Notice);
         self.queue.extend(notices.into_iter().map(notice));
         let receipt = match opened {
-            Ok(Opened::Message { sender, message }) => {
+            Ok(DecryptedDatagram::Message { sender, message }) => {
                 self.handle_request(now, to, sender.member, &message);
-                self.step_with_local_address(now, to, Input::Received { sender, queue_delay: lag, message });
-                Receipt::Accepted
+                self.handle_input_at_local_address(now, to, NodeInput::Received { sender, queue_delay: lag, message });
+                ReceiveOutcome::Accepted
             }
-            Ok(Opened::Welcome { address, session, verified }) => {
-                self.step_with_local_address(now, to, Input::WelcomeReceived { address, session });
+            Ok(DecryptedDatagram::Welcome { address, session, verified }) => {
+                self.handle_input_at_local_address(now, to, NodeInput::WelcomeReceived { address, session });
                 for id in verified {
                     let ready = self.unsent.take(now, id).into_iter();
-                    let send = |message| Output::Send { to: Destination::Member(id), message };
+                    let send = |message| NodeOutput::Send { to: Destination::Member(id), message };
                     self.queue.extend(
                         ready.map(|(local_address, message)| QueuedAction::Output(local_address, send(message))),
                     );
                 }
-                Receipt::Accepted
+                ReceiveOutcome::Accepted
             }
-            Ok(Opened::Hello { reply }) => {
-                self.queue.push_back(transmit(Source::Reply(to), from, vec![reply], Content::Welcome));
-                Receipt::Hello
+            Ok(DecryptedDatagram::Hello { reply }) => {
+                self.queue.push_back(transmit(TransmitSource::Reply(to), from, vec![reply], TransmitContent::Welcome));
+                ReceiveOutcome::Hello
             }
             Err(reason) => {
-                if reason == Reject::DoesNotOpen && self.session.should_greet_stray(now, from, bytes) {
-                    self.step(now, Input::StrayDatagram { source: from });
+                if reason == RejectReason::DoesNotOpen && self.session.should_send_hello_to_stray(now, from, bytes) {
+                    self.handle_input(now, NodeInput::StrayDatagram { source: from });
                 }
-                Receipt::Rejected(reason)
+                ReceiveOutcome::Rejected(reason)
             }
         };
         if is_exhausted {
@@ -249,8 +255,8 @@ impl Membership {
     }
 
     /// Handles any other input.
-    pub fn step(&mut self, now: Timestamp, input: Input) {
-        self.step_with_local_address(now, None, input);
+    pub fn handle_input(&mut self, now: Timestamp, input: NodeInput) {
+        self.handle_input_at_local_address(now, None, input);
     }
 
     /// The response to [`Action::Measure`]: this host's metrics. Labels and version come from its identity.
@@ -275,12 +281,12 @@ impl Membership {
             );
             HostFacts { refuses_work: last_sample.not_offered, ..published }
         });
-        self.step(now, Input::SampleTaken(facts.to_sample(&published.unwrap_or_default())));
+        self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published.unwrap_or_default())));
     }
 
     /// Records a sample from the GPU sensor. Unlike [`Membership::publish`], it must not be given a cached one.
     pub fn observe_gpus(&mut self, now: Timestamp, sample: &HostFacts) {
-        self.update_reservations(now, |endpoint| endpoint.ledger.observe(now, Gpus::slot_masks(sample)));
+        self.update_reservations(now, |endpoint| endpoint.ledger.record_gpu_sample(now, Gpus::slot_masks(sample)));
     }
 
     /// Sends a claim to `host` and returns the answer, if one has arrived.
@@ -290,9 +296,9 @@ impl Membership {
     }
 
     /// Changes the reservation state and queues the resulting messages.
-    pub fn update_reservations<T>(&mut self, now: Timestamp, change: impl FnOnce(&mut Endpoint) -> T) -> T {
+    pub fn update_reservations<T>(&mut self, now: Timestamp, change: impl FnOnce(&mut ReservationEndpoint) -> T) -> T {
         let result = change(&mut self.reservations);
-        for (host, message) in self.reservations.flush(now, self.node.id()) {
+        for (host, message) in self.reservations.take_outgoing_messages(now, self.node.id()) {
             self.send(Destination::Member(host), message);
         }
         result
@@ -300,12 +306,12 @@ impl Membership {
 
     /// The reservation state. The caller runs its timers, because they check local processes.
     #[must_use]
-    pub fn reservations(&self) -> &Endpoint {
+    pub fn reservations(&self) -> &ReservationEndpoint {
         &self.reservations
     }
 
     /// Returns the reservation events for local subscribers.
-    pub fn take_reservation_events(&mut self) -> BTreeSet<Topic> {
+    pub fn take_reservation_events(&mut self) -> BTreeSet<SubscriptionTopic> {
         self.reservations.take_events()
     }
 
@@ -324,7 +330,7 @@ impl Membership {
                 let message = Message::Claimed { request: claim.request, answer };
                 self.queue.push_back(QueuedAction::Output(
                     local_address,
-                    Output::Send { to: Destination::Member(sender_id), message },
+                    NodeOutput::Send { to: Destination::Member(sender_id), message },
                 ));
             }
             (Some(sender_id), Message::Claimed { request, answer }) => {
@@ -340,14 +346,14 @@ impl Membership {
     /// The client view of all hosts, including this one, sorted by id.
     #[must_use]
     pub fn hosts(&self, now: Timestamp) -> Vec<HostView> {
-        self.node.rows(now, &[]).iter().map(|row| facts::view(row, now)).collect()
+        self.node.rows(now, &[]).iter().map(|row| facts::host_view_from_row(row, now)).collect()
     }
 
     /// The response to [`Action::GenerateSession`].
     pub fn start_session(&mut self, now: Timestamp, keys: SessionKeys) {
         self.session.start_session(now, keys.clone());
         self.node.members().into_iter().for_each(|member| self.add_member(now, member));
-        self.step(now, Input::SessionGenerated(keys));
+        self.handle_input(now, NodeInput::SessionGenerated(keys));
     }
 
     /// Applies a reloaded configuration.
@@ -355,25 +361,28 @@ impl Membership {
         let key_ids = keyring.key_ids();
         self.session.set_allowlist(allowlist.clone());
         self.session.set_keyring(keyring);
-        self.step(now, Input::Reload { allowed_networks: allowlist, metadata_facts: metadata_body, key_ids });
+        self.handle_input(
+            now,
+            NodeInput::Reload { allowed_networks: allowlist, metadata_facts: metadata_body, key_ids },
+        );
     }
 
     /// Whether the host has no address to advertise. Until it has one, it neither sends nor accepts messages.
     #[must_use]
-    pub fn is_mute(&self) -> bool {
-        self.is_mute
+    pub fn is_messaging_disabled(&self) -> bool {
+        self.is_messaging_disabled
     }
 
-    /// See [`Membership::is_mute`].
-    pub fn set_mute(&mut self, is_mute: bool) {
-        self.is_mute = is_mute;
+    /// See [`Membership::is_messaging_disabled`].
+    pub fn set_messaging_disabled(&mut self, is_messaging_disabled: bool) {
+        self.is_messaging_disabled = is_messaging_disabled;
     }
 
     /// Switches to members' addresses in the other family, where they have one, because this host gets no replies in
     /// the current one. Other hosts may still reach each other in it.
-    pub fn avoid_family(&mut self, now: Timestamp, silent_family: Option<Family>) {
-        if self.silent_family != silent_family {
-            self.silent_family = silent_family;
+    pub fn avoid_address_family(&mut self, now: Timestamp, unresponsive_ip_family: Option<Family>) {
+        if self.unresponsive_ip_family != unresponsive_ip_family {
+            self.unresponsive_ip_family = unresponsive_ip_family;
             self.node.members().into_iter().for_each(|member| self.add_member(now, member));
         }
     }
@@ -385,11 +394,11 @@ impl Membership {
 
     /// Sends `message` outside the gossip protocol's own rules.
     pub fn send(&mut self, to: Destination, message: Message) {
-        self.queue.push_back(QueuedAction::Output(None, Output::Send { to, message }));
+        self.queue.push_back(QueuedAction::Output(None, NodeOutput::Send { to, message }));
     }
 
     /// Returns the next action, if any.
-    pub fn poll(&mut self, now: Timestamp) -> Option<Action> {
+    pub fn poll(&mut self, now: Timestamp) -> Option<IoAction> {
         self.poll_with_rewrite(now, |_, message| message)
     }
 
@@ -399,37 +408,42 @@ impl Membership {
         &mut self,
         now: Timestamp,
         rewrite: impl Fn(NodeId, Message) -> Message,
-    ) -> Option<Action> {
+    ) -> Option<IoAction> {
         loop {
             match self.queue.pop_front()? {
-                QueuedAction::Transmit(transmit) if !self.is_mute => return Some(Action::Transmit(transmit)),
-                QueuedAction::Transmit(_) => {}
-                QueuedAction::SessionExhausted => self.step(now, Input::SessionExhausted),
-                QueuedAction::Backfill(sender_id, backfill) => return Some(Action::Backfill(sender_id, backfill)),
+                QueuedAction::Transmission(transmit) if !self.is_messaging_disabled => {
+                    return Some(IoAction::Transmission(transmit));
+                }
+                QueuedAction::Transmission(_) => {}
+                QueuedAction::SessionExhausted => self.handle_input(now, NodeInput::SessionExhausted),
+                QueuedAction::Backfill(sender_id, backfill) => return Some(IoAction::Backfill(sender_id, backfill)),
                 QueuedAction::Output(local_address, output) => match output {
-                    Output::Send { .. } | Output::Hello { .. } if self.is_mute => {}
-                    Output::Send { to, message } => {
+                    NodeOutput::Send { .. } | NodeOutput::Hello { .. } if self.is_messaging_disabled => {}
+                    NodeOutput::Send { to, message } => {
                         let message = rewrite(self.node.id(), message);
                         if let Some(sealed) = self.seal(now, local_address, &to, message) {
-                            return Some(Action::Transmit(sealed));
+                            return Some(IoAction::Transmission(sealed));
                         }
                     }
-                    Output::Hello { to } => return Some(Action::Transmit(hello_transmit(self.session.hello(now, to)))),
-                    Output::AddMember(member) => self.add_member(now, member),
-                    Output::RemoveMember(id) => self.session.remove_member(id),
-                    Output::ReportForgery(from) => self.session.count_forged(from),
-                    Output::TakeSample => return Some(Action::Measure),
-                    Output::GenerateSession => return Some(Action::GenerateSession),
-                    Output::Event(event) => return Some(Action::Event(event)),
+                    NodeOutput::Hello { to } => {
+                        return Some(IoAction::Transmission(hello_transmission(self.session.hello(now, to))));
+                    }
+                    NodeOutput::AddMember(member) => self.add_member(now, member),
+                    NodeOutput::RemoveMember(id) => self.session.remove_member(id),
+                    NodeOutput::ReportForgery(from) => self.session.count_forged_record(from),
+                    NodeOutput::TakeSample => return Some(IoAction::Measure),
+                    NodeOutput::GenerateSession => return Some(IoAction::GenerateSession),
+                    NodeOutput::Event(event) => return Some(IoAction::Event(event)),
                 },
             }
         }
     }
 
-    fn step_with_local_address(&mut self, now: Timestamp, local_address: Option<IpAddr>, input: Input) {
-        self.is_leaving |= matches!(input, Input::Leave);
-        for id in self.unsent.take_due(now) {
-            self.queue.extend(self.session.hello_to_member(now, id).map(hello_transmit).map(QueuedAction::Transmit));
+    fn handle_input_at_local_address(&mut self, now: Timestamp, local_address: Option<IpAddr>, input: NodeInput) {
+        self.is_leaving |= matches!(input, NodeInput::Leave);
+        for id in self.unsent.take_hosts_needing_hello(now) {
+            self.queue
+                .extend(self.session.hello_to_member(now, id).map(hello_transmission).map(QueuedAction::Transmission));
         }
         self.node.step(now, input, &mut self.outputs);
         self.queue.extend(self.outputs.drain(..).map(|output| QueuedAction::Output(local_address, output)));
@@ -441,25 +455,33 @@ impl Membership {
         local_address: Option<IpAddr>,
         to: &Destination,
         message: Message,
-    ) -> Option<Transmit> {
+    ) -> Option<Transmission> {
         let sealed = self.session.seal(now, to, &message)?;
         if let Destination::Member(id) = to
             && !self.is_leaving
-            && !self.session.may_send(*id, &sealed)
+            && !self.session.may_send_to_member(*id, &sealed)
         {
             let is_due = self.unsent.push(now, *id, local_address, message);
-            return if is_due { self.session.hello_to_member(now, *id).map(hello_transmit) } else { None };
+            return if is_due { self.session.hello_to_member(now, *id).map(hello_transmission) } else { None };
         }
-        let source = if message.is_reply() { Source::Reply(local_address) } else { Source::NextPort };
-        Some(Transmit { source, to: sealed.to, datagrams: sealed.datagrams, content: Content::Message(message) })
+        let source = if message.is_reply() { TransmitSource::Reply(local_address) } else { TransmitSource::NextPort };
+        Some(Transmission {
+            source,
+            to: sealed.to,
+            datagrams: sealed.datagrams,
+            content: TransmitContent::Message(message),
+        })
     }
 
     /// Passes a member and its address to the session layer.
     fn add_member(&mut self, now: Timestamp, mut member: Member) {
-        if self.silent_family == Some(Family::from_address(member.address.ip()))
+        if self.unresponsive_ip_family == Some(Family::from_address(member.address.ip()))
             && let Some(row) = self.node.row(now, member.id)
-            && let Some(other) =
-                row.card.more_addresses.iter().find(|other| self.silent_family != Some(Family::from_address(**other)))
+            && let Some(other) = row
+                .card
+                .more_addresses
+                .iter()
+                .find(|other| self.unresponsive_ip_family != Some(Family::from_address(**other)))
         {
             member.address.set_ip(*other);
         }
@@ -467,10 +489,15 @@ impl Membership {
     }
 }
 
-fn hello_transmit(sealed: Sealed) -> Transmit {
-    Transmit { source: Source::NextPort, to: sealed.to, datagrams: sealed.datagrams, content: Content::Hello }
+fn hello_transmission(sealed: EncryptedDatagrams) -> Transmission {
+    Transmission {
+        source: TransmitSource::NextPort,
+        to: sealed.to,
+        datagrams: sealed.datagrams,
+        content: TransmitContent::Hello,
+    }
 }
 
-fn transmit(source: Source, to: SocketAddr, datagrams: Vec<Vec<u8>>, content: Content) -> QueuedAction {
-    QueuedAction::Transmit(Transmit { source, to, datagrams, content })
+fn transmit(source: TransmitSource, to: SocketAddr, datagrams: Vec<Vec<u8>>, content: TransmitContent) -> QueuedAction {
+    QueuedAction::Transmission(Transmission { source, to, datagrams, content })
 }

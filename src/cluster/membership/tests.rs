@@ -7,13 +7,13 @@ use crate::facts::{HostFacts, Load};
 use crate::model::{Body, Endpoint};
 
 const PORT: u16 = 1288;
-const MILLI: Duration = Duration::from_millis(1);
+const ONE_MILLISECOND: Duration = Duration::from_millis(1);
 
-fn v4(host: usize) -> IpAddr {
+fn ipv4_address(host: usize) -> IpAddr {
     IpAddr::from([192, 0, 2, host as u8 + 1])
 }
 
-fn v6(host: usize) -> IpAddr {
+fn ipv6_address(host: usize) -> IpAddr {
     IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host as u16 + 1])
 }
 
@@ -23,7 +23,7 @@ struct HostPair {
     hosts: [Membership; 2],
     key_seed: u8,
     /// The datagrams sent since this was last cleared, with their senders.
-    sent: Vec<(usize, Transmit)>,
+    sent: Vec<(usize, Transmission)>,
     /// When the first host took samples, and when it ran its timers.
     samples: Vec<Timestamp>,
     ticks: Vec<Timestamp>,
@@ -33,11 +33,11 @@ impl HostPair {
     fn new() -> Self {
         let now = Timestamp::from_micros(1_000_000_000);
         let hosts = [0, 1].map(|host| {
-            let keyring = Keyring::open("lab");
+            let keyring = Keyring::for_open_network("lab");
             let identity = Identity {
                 name: format!("host-{host}").parse().unwrap(),
-                endpoint: Endpoint { address: v4(host), port: PORT, salt: 0 },
-                extra_addresses: vec![v6(host)],
+                endpoint: Endpoint { address: ipv4_address(host), port: PORT, salt: 0 },
+                extra_addresses: vec![ipv6_address(host)],
                 metadata_facts: Body::default(),
                 key_ids: keyring.key_ids(),
             };
@@ -47,7 +47,7 @@ impl HostPair {
                 allowed_networks: NetworkList::default(),
                 hosts_max: HOSTS_MAX,
                 disabled_mechanism: None,
-                max_datagram: DATAGRAM_DEFAULT,
+                max_datagram_bytes: DATAGRAM_DEFAULT,
             };
             let seed = host as u64 + 1;
             let params =
@@ -55,7 +55,7 @@ impl HostPair {
             Membership::new(now, settings, identity, "lab", keyring, params)
         });
         let mut pair = Self { now, hosts, key_seed: 100, sent: Vec::new(), samples: Vec::new(), ticks: Vec::new() };
-        pair.hosts[1].step(now, Input::Seeds(vec![(v4(0), PORT).into()]));
+        pair.hosts[1].handle_input(now, NodeInput::Seeds(vec![(ipv4_address(0), PORT).into()]));
         pair
     }
 
@@ -79,10 +79,10 @@ impl HostPair {
             }
             let first_new = self.sent.len();
             (0..self.hosts.len()).for_each(|host| self.run_actions(host));
-            self.now = self.now.after(MILLI);
+            self.now = self.now.after(ONE_MILLISECOND);
             for (host, transmit) in &self.sent[first_new..] {
-                let port = if transmit.source == Source::NextPort { PORT + 1 } else { PORT };
-                let from = if transmit.to.is_ipv4() { v4(*host) } else { v6(*host) };
+                let port = if transmit.source == TransmitSource::NextPort { PORT + 1 } else { PORT };
+                let from = if transmit.to.is_ipv4() { ipv4_address(*host) } else { ipv6_address(*host) };
                 for bytes in &transmit.datagrams {
                     let to = Some(transmit.to.ip());
                     self.hosts[1 - host].receive(self.now, (from, port).into(), to, Duration::ZERO, bytes);
@@ -94,18 +94,18 @@ impl HostPair {
     fn run_actions(&mut self, host: usize) {
         while let Some(action) = self.hosts[host].poll(self.now) {
             match action {
-                Action::Transmit(transmit) => self.sent.push((host, transmit)),
-                Action::Measure => {
+                IoAction::Transmission(transmit) => self.sent.push((host, transmit)),
+                IoAction::Measure => {
                     self.samples.extend((host == 0).then_some(self.now));
                     let load = Load { load1_hundredths: Some(25), memory_available_mib: Some(1_000) };
                     let facts = HostFacts { load, cores: Some(4), ..HostFacts::default() };
                     self.hosts[host].publish(self.now, &facts);
                 }
-                Action::GenerateSession => {
+                IoAction::GenerateSession => {
                     self.key_seed += 1;
                     self.hosts[host].start_session(self.now, SessionKeys::generate([self.key_seed; 32], true));
                 }
-                Action::Event(_) | Action::Backfill(..) => {}
+                IoAction::Event(_) | IoAction::Backfill(..) => {}
             }
         }
     }
@@ -119,41 +119,41 @@ impl HostPair {
 }
 
 #[test]
-fn replies_use_request_address_and_others_use_next_port() {
+fn replies_are_sent_from_the_address_that_was_contacted() {
     let mut pair = HostPair::converged();
-    let is_reply = |content: &Content| match content {
-        Content::Message(message) => message.is_reply(),
-        Content::Welcome => true,
-        Content::Hello | Content::Notice => false,
+    let is_reply = |content: &TransmitContent| match content {
+        TransmitContent::Message(message) => message.is_reply(),
+        TransmitContent::Welcome => true,
+        TransmitContent::Hello | TransmitContent::Notice => false,
     };
-    for (host, Transmit { source, content, .. }) in pair.sent.drain(..) {
+    for (host, Transmission { source, content, .. }) in pair.sent.drain(..) {
         match source {
             // Delayed replies and timer-driven messages have no known source address.
-            Source::Reply(address) => {
-                assert!(is_reply(&content) && address.is_none_or(|local_address| local_address == v4(host)))
+            TransmitSource::Reply(address) => {
+                assert!(is_reply(&content) && address.is_none_or(|local_address| local_address == ipv4_address(host)))
             }
-            Source::NextPort => assert!(!is_reply(&content), "{content:?}"),
+            TransmitSource::NextPort => assert!(!is_reply(&content), "{content:?}"),
         }
     }
     let ping = pair.ping();
-    pair.hosts[1].receive(pair.now, (v6(0), PORT + 1).into(), Some(v6(1)), Duration::ZERO, &ping);
+    pair.hosts[1].receive(pair.now, (ipv6_address(0), PORT + 1).into(), Some(ipv6_address(1)), Duration::ZERO, &ping);
     pair.run_actions(1);
-    let pong = pair.sent.iter().find(|(_, sent)| sent.content == Content::Message(Message::Pong { token: 7 }));
-    assert_eq!(pong.unwrap().1.source, Source::Reply(Some(v6(1))));
+    let pong = pair.sent.iter().find(|(_, sent)| sent.content == TransmitContent::Message(Message::Pong { token: 7 }));
+    assert_eq!(pong.unwrap().1.source, TransmitSource::Reply(Some(ipv6_address(1))));
 }
 
 #[test]
-fn mute_host_decrypts_but_sends_nothing() {
+fn host_without_address_decrypts_but_sends_nothing() {
     let mut pair = HostPair::converged();
-    let (ping, from) = (pair.ping(), (v4(0), PORT + 1).into());
-    pair.hosts[1].set_mute(true);
-    pair.hosts[1].step(pair.now, Input::ClockJumped { wall_seconds: 1_800_000_000 });
-    assert_eq!(pair.hosts[1].receive(pair.now, from, None, Duration::ZERO, &ping), Receipt::Accepted);
+    let (ping, from) = (pair.ping(), (ipv4_address(0), PORT + 1).into());
+    pair.hosts[1].set_messaging_disabled(true);
+    pair.hosts[1].handle_input(pair.now, NodeInput::ClockJumped { wall_seconds: 1_800_000_000 });
+    assert_eq!(pair.hosts[1].receive(pair.now, from, None, Duration::ZERO, &ping), ReceiveOutcome::Accepted);
     pair.sent.clear();
     pair.run(Duration::from_secs(20));
     assert!(pair.sent.iter().all(|(host, _)| *host == 0), "{:?}", pair.sent);
     assert!(pair.sent.len() > 10);
-    pair.hosts[1].set_mute(false);
+    pair.hosts[1].set_messaging_disabled(false);
     pair.run(Duration::from_secs(20));
     assert!(pair.sent.iter().any(|(host, _)| *host == 1));
 }
@@ -161,18 +161,18 @@ fn mute_host_decrypts_but_sends_nothing() {
 #[test]
 fn datagram_queued_over_one_second_is_rejected() {
     let mut pair = HostPair::converged();
-    let (ping, from) = (pair.ping(), (v4(0), PORT + 1).into());
+    let (ping, from) = (pair.ping(), (ipv4_address(0), PORT + 1).into());
     let mut receive = |lag| pair.hosts[1].receive(pair.now, from, None, lag, &ping);
-    assert_eq!(receive(Duration::from_millis(1_001)), Receipt::Rejected(Reject::Late));
-    assert_eq!(receive(Duration::from_secs(1)), Receipt::Accepted);
-    assert_eq!(receive(Duration::ZERO), Receipt::Rejected(Reject::Replay));
+    assert_eq!(receive(Duration::from_millis(1_001)), ReceiveOutcome::Rejected(RejectReason::Late));
+    assert_eq!(receive(Duration::from_secs(1)), ReceiveOutcome::Accepted);
+    assert_eq!(receive(Duration::ZERO), ReceiveOutcome::Rejected(RejectReason::Replay));
 }
 
 #[test]
 fn unresponsive_address_family_is_avoided() {
     let mut pair = HostPair::converged();
     for (silent, family) in [(Some(Family::V4), Family::V6), (None, Family::V4)] {
-        pair.hosts[0].avoid_family(pair.now, silent);
+        pair.hosts[0].avoid_address_family(pair.now, silent);
         pair.sent.clear();
         pair.run(Duration::from_secs(20));
         let mut sent = pair.sent.iter().filter(|(host, _)| *host == 0).peekable();
@@ -182,7 +182,7 @@ fn unresponsive_address_family_is_avoided() {
 }
 
 #[test]
-fn exhausted_session_is_replaced_without_losing_peers() {
+fn counter_exhaustion_renews_session_and_keeps_peers() {
     let mut pair = HostPair::converged();
     let before = pair.hosts[0].session().id();
     pair.hosts[0].skip_to_counter(u32::MAX - 1_000);
@@ -193,7 +193,7 @@ fn exhausted_session_is_replaced_without_losing_peers() {
 }
 
 #[test]
-fn idle_timers_share_ticks() {
+fn idle_host_coalesces_timer_wakeups() {
     let mut pair = HostPair::converged();
     pair.run(Duration::from_secs(20));
     pair.ticks.clear();
@@ -209,5 +209,5 @@ fn sampling_interval_is_about_two_seconds() {
     pair.run(Duration::from_secs(100));
     assert!((50..=62).contains(&pair.samples.len()), "{}", pair.samples.len());
     let longest = pair.samples.windows(2).map(|window| window[1].since(window[0])).max().unwrap();
-    assert!(longest <= Duration::from_secs(2) + MILLI, "{longest:?}");
+    assert!(longest <= Duration::from_secs(2) + ONE_MILLISECOND, "{longest:?}");
 }

@@ -10,7 +10,7 @@ use crate::model::{Message, NodeId, Timestamp};
 const HELLO_RETRY_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Messages that have waited longer are stale and are dropped.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Memory limit of the queue in bytes, enough for a relay's bundles in the largest network. Overflow is dropped and
 /// recovered by repair.
@@ -28,7 +28,7 @@ pub(super) struct UnsentMessages {
 #[derive(Clone, Debug)]
 struct HostQueue {
     messages: Vec<QueuedMessage>,
-    hello_due: Timestamp,
+    next_hello_time: Timestamp,
 }
 
 /// A message and, for a reply, the local address that received the request.
@@ -48,9 +48,9 @@ impl UnsentMessages {
         }
         self.size += size;
         let is_first = !self.hosts.contains_key(&id);
-        let hello_due = now.after(HELLO_RETRY_INTERVAL);
-        self.due = Some(self.due.map_or(hello_due, |due| due.min(hello_due)));
-        let host = self.hosts.entry(id).or_insert(HostQueue { messages: Vec::new(), hello_due });
+        let next_hello_time = now.after(HELLO_RETRY_INTERVAL);
+        self.due = Some(self.due.map_or(next_hello_time, |due| due.min(next_hello_time)));
+        let host = self.hosts.entry(id).or_insert(HostQueue { messages: Vec::new(), next_hello_time });
         host.messages.push(QueuedMessage { queued_at: now, local_address, message });
         is_first
     }
@@ -60,23 +60,23 @@ impl UnsentMessages {
     }
 
     /// Returns the members that need another hello, and drops expired messages.
-    pub fn take_due(&mut self, now: Timestamp) -> Vec<NodeId> {
+    pub fn take_hosts_needing_hello(&mut self, now: Timestamp) -> Vec<NodeId> {
         let mut due = Vec::new();
         if self.due.is_none_or(|due| due > now) {
             return due;
         }
         let mut size = 0;
         self.hosts.retain(|id, host| {
-            host.messages.retain(|queued| now.since(queued.queued_at) < WAIT_MAX);
+            host.messages.retain(|queued| now.since(queued.queued_at) < MESSAGE_WAIT_MAX);
             size += host.messages.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
-            if host.hello_due <= now && !host.messages.is_empty() {
-                host.hello_due = now.after(HELLO_RETRY_INTERVAL);
+            if host.next_hello_time <= now && !host.messages.is_empty() {
+                host.next_hello_time = now.after(HELLO_RETRY_INTERVAL);
                 due.push(*id);
             }
             !host.messages.is_empty()
         });
         self.size = size;
-        self.due = self.hosts.values().map(|host| host.hello_due).min();
+        self.due = self.hosts.values().map(|host| host.next_hello_time).min();
         due
     }
 
@@ -107,8 +107,10 @@ mod tests {
         let id = NodeId::from_bytes([1; 6]);
         assert!(unsent.push(at_millis(0), id, None, PING));
         assert!(!unsent.push(at_millis(10), id, None, PING), "one hello is on its way");
-        let hello_times: Vec<u64> =
-            (0..2_000).step_by(10).filter(|millis| !unsent.take_due(at_millis(*millis)).is_empty()).collect();
+        let hello_times: Vec<u64> = (0..2_000)
+            .step_by(10)
+            .filter(|millis| !unsent.take_hosts_needing_hello(at_millis(*millis)).is_empty())
+            .collect();
         assert_eq!(hello_times, [150, 300, 450, 600, 750, 900]);
         assert_eq!(
             (unsent.due(), unsent.size, unsent.take(at_millis(2_000), id).len()),
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn queue_is_bounded_and_drains_per_host() {
+    fn unsent_queue_is_bounded_and_drained_per_host() {
         let mut unsent = UnsentMessages::default();
         let [first_id, second_id] = [1, 2].map(|id| NodeId::from_bytes([id; 6]));
         unsent.push(at_millis(0), second_id, None, PING);

@@ -10,7 +10,7 @@ use crate::wire::limits::DATAGRAM_MAX;
 
 /// Maximum addresses tracked, enough for a mass join of a large network. An evicted address gets fresh budgets, but
 /// must send again before anything is sent to it.
-pub(super) const ADDRESSES_MAX: usize = 4_096;
+pub(super) const TRACKED_ADDRESSES_MAX: usize = 4_096;
 
 /// The hello rate per address: eight hosts, each sending one a second with each of four keys. The burst is twice that.
 const HELLO_RATE: Rate = Rate { burst: 64, refill_interval: Duration::from_micros(31_250) };
@@ -20,11 +20,11 @@ const HELLO_RATE: Rate = Rate { burst: 64, refill_interval: Duration::from_micro
 const REQUEST_RATE: Rate = Rate { burst: 128, refill_interval: Duration::from_micros(15_625) };
 
 /// The maximum credit of an address.
-const CREDIT_MAX: Credit = Credit { datagrams: 128, bytes: 64 << 10 };
+const REPLY_ALLOWANCE_MAX: ReplyAllowance = ReplyAllowance { datagrams: 128, bytes: 64 << 10 };
 
 /// The credit of an address that answered our hello: enough for our metadata, our digest and one request. The welcome
 /// proves that the peer receives traffic there and wants it.
-const WELCOME_CREDIT: Credit = Credit { datagrams: 4, bytes: 2 * DATAGRAM_MAX };
+const ALLOWANCE_AFTER_WELCOME: ReplyAllowance = ReplyAllowance { datagrams: 4, bytes: 2 * DATAGRAM_MAX };
 
 /// The addresses from which a non-member's datagram was decrypted.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub(super) struct AddressLimits(LruMap<IpAddr, AddressState>);
 /// Traffic received and not yet answered. Both datagrams and bytes are counted, so that no reply exceeds its request
 /// whatever headers the network adds.
 #[derive(Clone, Copy, Debug, Default)]
-struct Credit {
+struct ReplyAllowance {
     datagrams: usize,
     /// Payload bytes.
     bytes: usize,
@@ -41,35 +41,35 @@ struct Credit {
 
 #[derive(Clone, Copy, Debug)]
 struct AddressState {
-    hellos: TokenBucket,
-    requests: TokenBucket,
-    credit: Credit,
+    hello_rate_limit: TokenBucket,
+    request_rate_limit: TokenBucket,
+    reply_allowance: ReplyAllowance,
     /// The id of the key that decrypted the last datagram, which the peer therefore holds.
     key_id: u8,
 }
 
 impl AddressLimits {
     pub fn new() -> Self {
-        Self(LruMap::new(ADDRESSES_MAX))
+        Self(LruMap::new(TRACKED_ADDRESSES_MAX))
     }
 
     /// Whether a hello from this address may be answered.
     pub fn allow_hello(&mut self, now: Timestamp, address: IpAddr) -> bool {
-        self.state_mut(now, address).hellos.try_take(now)
+        self.state_mut(now, address).hello_rate_limit.try_take(now)
     }
 
     /// Whether a datagram from a non-member at this address may be accepted.
     pub fn allow_request(&mut self, now: Timestamp, address: IpAddr) -> bool {
-        self.state_mut(now, address).requests.try_take(now)
+        self.state_mut(now, address).request_rate_limit.try_take(now)
     }
 
     /// Credits the address with one datagram of this size from a non-member.
     pub fn record_received(&mut self, now: Timestamp, address: IpAddr, bytes: usize, key_id: u8) {
         let state = self.state_mut(now, address);
-        let Credit { datagrams, bytes: credit_bytes } = state.credit;
-        state.credit = Credit {
-            datagrams: (datagrams + 1).min(CREDIT_MAX.datagrams),
-            bytes: (credit_bytes + bytes).min(CREDIT_MAX.bytes),
+        let ReplyAllowance { datagrams, bytes: credit_bytes } = state.reply_allowance;
+        state.reply_allowance = ReplyAllowance {
+            datagrams: (datagrams + 1).min(REPLY_ALLOWANCE_MAX.datagrams),
+            bytes: (credit_bytes + bytes).min(REPLY_ALLOWANCE_MAX.bytes),
         };
         state.key_id = key_id;
     }
@@ -77,21 +77,21 @@ impl AddressLimits {
     /// Records that the address answered our hello.
     pub fn record_welcome(&mut self, now: Timestamp, address: IpAddr, key_id: u8) {
         let state = self.state_mut(now, address);
-        state.credit = Credit {
-            datagrams: state.credit.datagrams.max(WELCOME_CREDIT.datagrams),
-            bytes: state.credit.bytes.max(WELCOME_CREDIT.bytes),
+        state.reply_allowance = ReplyAllowance {
+            datagrams: state.reply_allowance.datagrams.max(ALLOWANCE_AFTER_WELCOME.datagrams),
+            bytes: state.reply_allowance.bytes.max(ALLOWANCE_AFTER_WELCOME.bytes),
         };
         state.key_id = key_id;
     }
 
     /// Whether a datagram of this size may be sent to the address. If so, it is charged.
-    pub fn try_spend(&mut self, address: IpAddr, bytes: usize) -> bool {
+    pub fn try_consume_allowance(&mut self, address: IpAddr, bytes: usize) -> bool {
         let Some(state) = self.0.touch(address.to_canonical()) else { return false };
-        let Credit { datagrams, bytes: credit_bytes } = state.credit;
+        let ReplyAllowance { datagrams, bytes: credit_bytes } = state.reply_allowance;
         let (Some(datagrams), Some(bytes)) = (datagrams.checked_sub(1), credit_bytes.checked_sub(bytes)) else {
             return false;
         };
-        state.credit = Credit { datagrams, bytes };
+        state.reply_allowance = ReplyAllowance { datagrams, bytes };
         true
     }
 
@@ -104,9 +104,9 @@ impl AddressLimits {
         let address = address.to_canonical();
         if self.0.get(address).is_none() {
             let initial = AddressState {
-                hellos: TokenBucket::with_rate(now, HELLO_RATE),
-                requests: TokenBucket::with_rate(now, REQUEST_RATE),
-                credit: Credit::default(),
+                hello_rate_limit: TokenBucket::with_rate(now, HELLO_RATE),
+                request_rate_limit: TokenBucket::with_rate(now, REQUEST_RATE),
+                reply_allowance: ReplyAllowance::default(),
                 key_id: 0,
             };
             self.0.insert(address, initial);

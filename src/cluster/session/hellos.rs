@@ -10,27 +10,27 @@ use crate::model::Timestamp;
 pub(super) type Challenge = [u8; 12];
 
 /// A value that uniquely identifies a hello.
-pub(super) type Tag = [u8; 8];
+pub(super) type HelloTag = [u8; 8];
 
 /// A welcome is accepted for this long after its hello, which allows for a slow network and a busy host but not for a
 /// delayed replay.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum outstanding hellos: one with each of four keys to a thousand seeds.
-pub(super) const OUTSTANDING_MAX: usize = 4_096;
+pub(super) const OUTSTANDING_HELLOS_MAX: usize = 4_096;
 
 /// Maximum received hellos remembered for replay detection. An older replay gets only a reply that is no larger than
 /// itself, for a session that can no longer decrypt it.
-pub(super) const ANSWERED_MAX: usize = 4_096;
+pub(super) const ANSWERED_HELLOS_MAX: usize = 4_096;
 
 /// The sent and the received hellos.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Hellos {
+pub(super) struct HelloTracker {
     /// Keyed by our counter, which increases over time.
     outstanding: BTreeMap<u32, SentHello>,
     /// Keyed by the last bytes of the tag, because any key holder could send a hello with another host's counter first.
-    answered: BTreeSet<Tag>,
-    answered_order: VecDeque<Tag>,
+    answered: BTreeSet<HelloTag>,
+    answered_order: VecDeque<HelloTag>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,11 +40,11 @@ struct SentHello {
     sent_at: Timestamp,
 }
 
-impl Hellos {
+impl HelloTracker {
     /// Records a sent hello with `counter`.
     pub fn record_sent(&mut self, now: Timestamp, counter: u32, destination: SocketAddr, challenge: Challenge) {
         while let Some(oldest) = self.outstanding.first_entry()
-            && (now.since(oldest.get().sent_at) > WELCOME_TIMEOUT || self.outstanding.len() >= OUTSTANDING_MAX)
+            && (now.since(oldest.get().sent_at) > WELCOME_TIMEOUT || self.outstanding.len() >= OUTSTANDING_HELLOS_MAX)
         {
             self.outstanding.pop_first();
         }
@@ -61,7 +61,7 @@ impl Hellos {
     }
 
     /// Completes the handshake after a correct answer, and returns the hello's destination.
-    pub fn complete(&mut self, counter: u32) -> Option<SocketAddr> {
+    pub fn complete_handshake(&mut self, counter: u32) -> Option<SocketAddr> {
         self.outstanding.remove(&counter).map(|hello| hello.destination)
     }
 
@@ -71,13 +71,13 @@ impl Hellos {
     }
 
     /// Whether this hello is a replay.
-    pub fn has_answered(&self, tag: Tag) -> bool {
+    pub fn has_answered(&self, tag: HelloTag) -> bool {
         self.answered.contains(&tag)
     }
 
     /// Records a decrypted hello.
-    pub fn record_answered(&mut self, tag: Tag) {
-        if self.answered_order.len() >= ANSWERED_MAX
+    pub fn record_answered(&mut self, tag: HelloTag) {
+        if self.answered_order.len() >= ANSWERED_HELLOS_MAX
             && let Some(oldest) = self.answered_order.pop_front()
         {
             self.answered.remove(&oldest);

@@ -18,12 +18,12 @@ pub use crate::wire::limits::KEY_IDS_MAX as KEYS_MAX;
 const KEY_BYTES: usize = 32;
 
 /// The length of a key in a key file.
-const KEY_DIGITS: usize = 2 * KEY_BYTES;
+const KEY_HEX_DIGITS: usize = 2 * KEY_BYTES;
 
 /// Fails to compile unless the cipher crate's feature for wiping key material on drop is enabled.
 const _: () = {
-    const fn is_wiped<T: ZeroizeOnDrop>() {}
-    is_wiped::<Aes256>();
+    const fn assert_zeroized_on_drop<T: ZeroizeOnDrop>() {}
+    assert_zeroized_on_drop::<Aes256>();
 };
 
 /// One key. The raw bytes are not kept, and the derived material is never printed and is wiped on drop.
@@ -87,17 +87,17 @@ pub(super) struct Cipher {
 #[derive(Clone)]
 pub struct Keyring {
     keys: Vec<Key>,
-    is_keyed: bool,
+    has_secret_key: bool,
 }
 
 /// Why a key file is invalid. The error never reveals a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// Nothing but comments and empty lines.
-    #[error("no key found; expected a line of {KEY_DIGITS} hex digits")]
+    #[error("no key found; expected a line of {KEY_HEX_DIGITS} hex digits")]
     Empty,
     /// A line has the wrong length.
-    #[error("line {line}: expected {KEY_DIGITS} hex digits, found {found} characters")]
+    #[error("line {line}: expected {KEY_HEX_DIGITS} hex digits, found {found} characters")]
     Length {
         /// The line number, from 1.
         line: usize,
@@ -105,7 +105,7 @@ pub enum KeyError {
         found: usize,
     },
     /// A line has the right length but is not hexadecimal.
-    #[error("line {line}: expected {KEY_DIGITS} hex digits, found a non-hex character")]
+    #[error("line {line}: expected {KEY_HEX_DIGITS} hex digits, found a non-hex character")]
     Digit {
         /// The line number, from 1.
         line: usize,
@@ -165,7 +165,7 @@ impl Keyring {
             if digits.is_empty() {
                 continue;
             }
-            let bytes = key_bytes(line, digits)?;
+            let bytes = parse_key_bytes(line, digits)?;
             if let Some((first, _)) = parsed.iter().find(|(_, other)| *other == bytes) {
                 return Err(KeyError::Twice { line, first: *first });
             }
@@ -179,23 +179,23 @@ impl Keyring {
             parsed.push((line, bytes));
             keys.push(key);
         }
-        if keys.is_empty() { Err(KeyError::Empty) } else { Ok(Self { keys, is_keyed: true }) }
+        if keys.is_empty() { Err(KeyError::Empty) } else { Ok(Self { keys, has_secret_key: true }) }
     }
 
     /// The keyring of an open network: one key derived from the network name. It gives no security, but separates
     /// networks and detects corruption.
     #[must_use]
-    pub fn open(network: &str) -> Self {
+    pub fn for_open_network(network: &str) -> Self {
         let mut hash = Sha256::new();
         hash.update(b"peermon open network 1");
         hash.update(network);
-        Self { keys: vec![Key::new(&hash.finalize().into())], is_keyed: false }
+        Self { keys: vec![Key::new(&hash.finalize().into())], has_secret_key: false }
     }
 
     /// Whether it came from a key file.
     #[must_use]
-    pub fn is_keyed(&self) -> bool {
-        self.is_keyed
+    pub fn has_secret_key(&self) -> bool {
+        self.has_secret_key
     }
 
     /// First byte of the hash of each key, in order.
@@ -221,14 +221,14 @@ impl Keyring {
     }
 
     /// All keys with this id.
-    pub(super) fn with_id(&self, id: u8) -> impl Iterator<Item = &Key> {
+    pub(super) fn keys_with_id(&self, id: u8) -> impl Iterator<Item = &Key> {
         self.keys.iter().filter(move |key| key.id == id)
     }
 }
 
 impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keyring").field("keyed", &self.is_keyed).field("keys", &self.keys.len()).finish()
+        f.debug_struct("Keyring").field("keyed", &self.has_secret_key).field("keys", &self.keys.len()).finish()
     }
 }
 
@@ -243,9 +243,9 @@ pub fn new_key_file(entropy: &[u8; KEY_BYTES]) -> String {
     )
 }
 
-fn key_bytes(line: usize, digits: &str) -> Result<Zeroizing<[u8; KEY_BYTES]>, KeyError> {
+fn parse_key_bytes(line: usize, digits: &str) -> Result<Zeroizing<[u8; KEY_BYTES]>, KeyError> {
     let found = digits.chars().count();
-    if found != KEY_DIGITS {
+    if found != KEY_HEX_DIGITS {
         return Err(KeyError::Length { line, found });
     }
     let mut bytes = Zeroizing::new([0; KEY_BYTES]);
@@ -282,7 +282,7 @@ mod tests {
     fn key_file_accepts_comments_mixed_case_and_four_keys() {
         let text = format!("# lab\n\n  {} # new\r\n\t{}\n", digits(1).to_uppercase(), digits(2));
         let ring = Keyring::parse(&text).unwrap();
-        assert!(ring.is_keyed());
+        assert!(ring.has_secret_key());
         let key_id = |number| Keyring::parse(&digits(number)).unwrap().key_ids()[0];
         assert_eq!(ring.key_ids(), [key_id(1), key_id(2)]);
         let four = (1..=4).map(digits).collect::<Vec<_>>().join("\n");
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn colliding_key_ids_are_rejected() {
-        let id = |number| Key::new(&key_bytes(1, &digits(number)).unwrap()).id;
+        let id = |number| Key::new(&parse_key_bytes(1, &digits(number)).unwrap()).id;
         let clash = (1..=u8::MAX).find_map(|b| (0..b).find(|a| id(*a) == id(b)).map(|a| (a, b)));
         let (a, b) = clash.expect("two of 256 keys share a one-byte id");
         let text = format!("{}\n{}", digits(a), digits(b));
@@ -315,10 +315,10 @@ mod tests {
     }
 
     #[test]
-    fn open_network_key_derives_from_name() {
-        let (lab, other) = (Keyring::open("lab"), Keyring::open("other"));
-        assert!(!lab.is_keyed());
-        assert_eq!(lab.key_ids(), Keyring::open("lab").key_ids());
+    fn keyless_network_derives_key_from_its_name() {
+        let (lab, other) = (Keyring::for_open_network("lab"), Keyring::for_open_network("other"));
+        assert!(!lab.has_secret_key());
+        assert_eq!(lab.key_ids(), Keyring::for_open_network("lab").key_ids());
         assert_ne!(lab.key_ids(), other.key_ids());
     }
 

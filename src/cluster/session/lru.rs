@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn evicts_least_recently_used() {
+    fn full_map_evicts_least_recently_used_entry() {
         let mut map = LruMap::new(2);
         assert_eq!(map.insert('a', 1), None);
         assert_eq!(map.insert('b', 2), None);

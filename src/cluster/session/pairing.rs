@@ -15,13 +15,13 @@ use spake2::rand_core::CryptoRng;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 
 /// The protocol identifier that both sides send first. It includes the version.
-const GREETING: &[u8; 15] = b"peermon join 1\n";
+const PROTOCOL_IDENTIFIER: &[u8; 15] = b"peermon join 1\n";
 
 /// The length of a SPAKE2 message: a group element and a byte for the side.
-const ELEMENT_LEN: usize = 33;
+const SPAKE2_MESSAGE_LEN: usize = 33;
 
 /// The length of each side's opening message.
-pub const OPENING_LEN: usize = GREETING.len() + ELEMENT_LEN;
+pub const OPENING_MESSAGE_LEN: usize = PROTOCOL_IDENTIFIER.len() + SPAKE2_MESSAGE_LEN;
 
 /// The length of the key confirmation.
 pub const PROOF_LEN: usize = 32;
@@ -30,7 +30,7 @@ pub const PROOF_LEN: usize = 32;
 const CODE_DIGITS: usize = 9;
 
 /// The number of possible codes. Three guesses succeed once in 33 million invitations.
-const CODE_COUNT: u64 = 100_000_000;
+const POSSIBLE_JOIN_CODES: u64 = 100_000_000;
 
 /// An invitation code. By design, only [`fmt::Display`] prints it.
 #[derive(Clone, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl JoinCode {
     /// Generates a code from system entropy.
     #[must_use]
     pub fn generate(entropy: u64) -> Self {
-        let payload = format!("{:08}", entropy % CODE_COUNT);
+        let payload = format!("{:08}", entropy % POSSIBLE_JOIN_CODES);
         let check = check_digit(&payload);
         Self(format!("{payload}{check}"))
     }
@@ -140,22 +140,22 @@ pub struct Pairing {
 
 impl Pairing {
     /// Starts the protocol and returns the message for the peer.
-    pub fn start(role: PairingRole, code: &JoinCode, entropy: impl CryptoRng) -> (Self, [u8; OPENING_LEN]) {
+    pub fn start(role: PairingRole, code: &JoinCode, entropy: impl CryptoRng) -> (Self, [u8; OPENING_MESSAGE_LEN]) {
         let password = Password::new(code.0.as_bytes());
         let [joiner, inviter] = [PairingRole::Joiner, PairingRole::Inviter].map(|role| Identity::new(role.name()));
         let (exchange, element) = match role {
             PairingRole::Joiner => Spake2::start_a_with_rng(&password, &joiner, &inviter, entropy),
             PairingRole::Inviter => Spake2::start_b_with_rng(&password, &joiner, &inviter, entropy),
         };
-        let mut opening = [0; OPENING_LEN];
-        opening[..GREETING.len()].copy_from_slice(GREETING);
-        opening[GREETING.len()..].copy_from_slice(&element);
+        let mut opening = [0; OPENING_MESSAGE_LEN];
+        opening[..PROTOCOL_IDENTIFIER.len()].copy_from_slice(PROTOCOL_IDENTIFIER);
+        opening[PROTOCOL_IDENTIFIER.len()..].copy_from_slice(&element);
         (Self { role, exchange }, opening)
     }
 
     /// Processes the peer's opening message. This does not yet show whether the peer knows the code.
-    pub fn finish(self, opening: &[u8; OPENING_LEN]) -> Result<Paired, PairingError> {
-        let element = opening.strip_prefix(GREETING).ok_or(PairingError::Greeting)?;
+    pub fn finish(self, opening: &[u8; OPENING_MESSAGE_LEN]) -> Result<Paired, PairingError> {
+        let element = opening.strip_prefix(PROTOCOL_IDENTIFIER).ok_or(PairingError::Greeting)?;
         let secret = self.exchange.finish(element).map_err(|_| PairingError::Element)?;
         Ok(Paired { role: self.role, secret: Hkdf::new(None, &secret) })
     }
@@ -242,7 +242,7 @@ mod tests {
 
     impl TryCryptoRng for DeterministicRng {}
 
-    fn start(role: PairingRole, code: u64, seed: u64) -> (Pairing, [u8; OPENING_LEN]) {
+    fn start(role: PairingRole, code: u64, seed: u64) -> (Pairing, [u8; OPENING_MESSAGE_LEN]) {
         Pairing::start(role, &JoinCode::generate(code), DeterministicRng(Pcg64::seed_from_u64(seed)))
     }
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn matching_codes_authenticate_and_decrypt() {
+    fn matching_join_codes_authenticate_and_decrypt() {
         let [inviter, joiner] = pair([7, 7]);
         assert!(inviter.verify_proof(&joiner.proof()) && joiner.verify_proof(&inviter.proof()));
         assert_eq!(joiner.open(&inviter.seal(b"the key")).as_deref(), Some(&b"the key"[..]));
@@ -264,20 +264,20 @@ mod tests {
     }
 
     #[test]
-    fn wrong_code_fails_proof_and_decryption() {
+    fn wrong_join_code_fails_authentication_and_decryption() {
         let [inviter, joiner] = pair([7, 8]);
         assert!(!inviter.verify_proof(&joiner.proof()) && !joiner.verify_proof(&inviter.proof()));
         assert_eq!(joiner.open(&inviter.seal(b"the key")), None);
     }
 
     #[test]
-    fn reflected_or_invalid_opening_is_rejected() {
+    fn reflected_or_invalid_opening_message_is_rejected() {
         for role in [PairingRole::Inviter, PairingRole::Joiner] {
             let (pairing, opening) = start(role, 7, 1);
             assert_eq!(pairing.finish(&opening).err(), Some(PairingError::Element));
         }
         let (pairing, _) = start(PairingRole::Joiner, 7, 1);
-        assert_eq!(pairing.finish(&[b'x'; OPENING_LEN]).err(), Some(PairingError::Greeting));
+        assert_eq!(pairing.finish(&[b'x'; OPENING_MESSAGE_LEN]).err(), Some(PairingError::Greeting));
     }
 
     #[test]
@@ -294,7 +294,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn code_parses_with_any_separator(entropy: u64) {
+        fn join_code_parses_with_any_separator(entropy: u64) {
             let code = JoinCode::generate(entropy);
             let displayed = code.to_string();
             prop_assert_eq!(displayed.len(), 11);
@@ -306,7 +306,7 @@ mod tests {
         }
 
         #[test]
-        fn tampered_opening_fails_pairing(index in 0..OPENING_LEN, change in 1u8..) {
+        fn tampered_opening_message_fails_pairing(index in 0..OPENING_MESSAGE_LEN, change in 1u8..) {
             let (inviter, to_joiner) = start(PairingRole::Inviter, 7, 1);
             let (joiner, mut to_inviter) = start(PairingRole::Joiner, 7, 2);
             to_inviter[index] ^= change;

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::hellos::Challenge;
 use super::keyring::{Cipher, Key};
-use super::rejects::Reject;
+use super::rejects::RejectReason;
 use super::seal::Header;
 use super::{Session, SharedSecret};
 use crate::cluster::rate_limit::Rate;
@@ -14,11 +14,11 @@ use crate::model::{PublicKey, SessionId, Timestamp};
 
 /// The rate limit for key agreements: a burst, then 500 a second, which is a fortieth of a CPU. In a cold start of two
 /// thousand hosts, each meets all others in the first seconds, which takes a tenth of a CPU second.
-pub(super) const AGREEMENT_RATE: Rate = Rate { burst: 2_048, refill_interval: Duration::from_millis(2) };
+pub(super) const KEY_AGREEMENT_RATE: Rate = Rate { burst: 2_048, refill_interval: Duration::from_millis(2) };
 
 /// The state of the pairwise secret with a host that has a public key.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum PairKey {
+pub(super) enum PairwiseKeyState {
     /// The secret has not been computed yet; this is the peer's key.
     Pending(PublicKey),
     /// The computed secret.
@@ -27,38 +27,45 @@ pub(super) enum PairKey {
 
 impl Session {
     /// Stores the public key in a hello or welcome, which must match its session. Returns the rest of the plaintext.
-    pub(super) fn store_peer_key(&mut self, session: SessionId, plaintext: &[u8]) -> Result<Challenge, Reject> {
-        let (challenge, key) = plaintext.split_first_chunk().ok_or(Reject::Malformed)?;
-        let key: PublicKey = key.try_into().map_err(|_| Reject::Malformed)?;
+    pub(super) fn store_peer_key(&mut self, session: SessionId, plaintext: &[u8]) -> Result<Challenge, RejectReason> {
+        let (challenge, key) = plaintext.split_first_chunk().ok_or(RejectReason::Malformed)?;
+        let key: PublicKey = key.try_into().map_err(|_| RejectReason::Malformed)?;
         let has_key = key != PublicKey::default();
         if has_key != session.has_key() || has_key && SessionId::from_public_key(&key) != session {
-            return Err(Reject::Malformed);
+            return Err(RejectReason::Malformed);
         }
         if has_key && self.senders.pair_key_mut(session).is_none() && self.peer_keys.touch(session).is_none() {
-            self.peer_keys.insert(session, PairKey::Pending(key));
+            self.peer_keys.insert(session, PairwiseKeyState::Pending(key));
         }
         Ok(*challenge)
     }
 
     /// The secret shared with the owner of `session`, or none if either side has no key. Fails if the key is not known
     /// yet or the rate limit is reached.
-    pub(super) fn secret_with(&mut self, now: Timestamp, session: SessionId) -> Result<Option<SharedSecret>, Reject> {
+    pub(super) fn shared_secret_with(
+        &mut self,
+        now: Timestamp,
+        session: SessionId,
+    ) -> Result<Option<SharedSecret>, RejectReason> {
         if !self.id().has_key() || !session.has_key() {
             return Ok(None);
         }
         let (pair, budget) = match self.senders.pair_key_mut(session) {
-            Some(pair) => (pair, &mut self.agreement_budgets[0]),
-            None => (self.peer_keys.touch(session).ok_or(Reject::DoesNotOpen)?, &mut self.agreement_budgets[1]),
+            Some(pair) => (pair, &mut self.key_agreement_rate_limits[0]),
+            None => (
+                self.peer_keys.touch(session).ok_or(RejectReason::DoesNotOpen)?,
+                &mut self.key_agreement_rate_limits[1],
+            ),
         };
         let key = match pair {
-            PairKey::Agreed(secret) => return Ok(Some(*secret)),
-            PairKey::Pending(key) => key,
+            PairwiseKeyState::Agreed(secret) => return Ok(Some(*secret)),
+            PairwiseKeyState::Pending(key) => key,
         };
         if !budget.try_take(now) {
-            return Err(Reject::StrangerBudget);
+            return Err(RejectReason::StrangerBudget);
         }
-        let secret = self.keys.shared_secret(key).ok_or(Reject::Malformed)?;
-        *pair = PairKey::Agreed(secret);
+        let secret = self.keys.shared_secret(key).ok_or(RejectReason::Malformed)?;
+        *pair = PairwiseKeyState::Agreed(secret);
         Ok(Some(secret))
     }
 
@@ -67,21 +74,21 @@ impl Session {
     }
 
     /// Decrypts a datagram. Returns the plaintext, the cluster key that was used and the secret shared with the sender.
-    pub(super) fn unseal(
+    pub(super) fn decrypt_datagram(
         &self,
         header: &Header,
         secret: Option<SharedSecret>,
         receiver: u64,
         bytes: &[u8],
-    ) -> Result<(Cipher, Vec<u8>), Reject> {
-        let keys = self.keyring.with_id(header.key_id);
+    ) -> Result<(Cipher, Vec<u8>), RejectReason> {
+        let keys = self.keyring.keys_with_id(header.key_id);
         let mut ciphers = keys.map(|key| self.cipher(key, secret, header.session));
         ciphers
             .find_map(|cipher| {
                 let plaintext = self.sealer.open(&cipher, header, receiver, bytes)?;
                 Some((cipher, plaintext))
             })
-            .ok_or(Reject::DoesNotOpen)
+            .ok_or(RejectReason::DoesNotOpen)
     }
 }
 

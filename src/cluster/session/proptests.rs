@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::addresses::ADDRESSES_MAX;
-use super::hellos::{ANSWERED_MAX, OUTSTANDING_MAX};
-use super::senders::{EVICTED_MAX, NON_MEMBERS_MAX};
+use super::addresses::TRACKED_ADDRESSES_MAX;
+use super::hellos::{ANSWERED_HELLOS_MAX, OUTSTANDING_HELLOS_MAX};
+use super::senders::{EVICTED_SESSIONS_MAX, NON_MEMBER_SESSIONS_MAX};
 use super::*;
 use crate::model::{Age, Aged, Body, KnownVersion, Record, SeededRng, Suspicion, Version};
 use crate::wire::limits::HOSTS_MAX;
 
 /// Cases per property, including in CI.
-const CASES: u32 = 1_000;
+const PROPTEST_CASES: u32 = 1_000;
 
 const NOW: Timestamp = Timestamp::ZERO;
 
 /// Host number `number`, with no peers.
 fn session(number: u64) -> Session {
-    let keyring = Keyring::open("lab");
+    let keyring = Keyring::for_open_network("lab");
     Session::new(NOW, "lab", keyring, NetworkList::default(), DATAGRAM_DEFAULT, SessionId::from_entropy(number))
 }
 
@@ -31,7 +31,7 @@ fn address(number: u32) -> SocketAddr {
 
 /// The member described by the metadata of host `number`.
 fn member(number: u32, session: SessionId) -> Member {
-    let key_ids = Keyring::open("lab").key_ids();
+    let key_ids = Keyring::for_open_network("lab").key_ids();
     Member { id: NodeId::derive(address(number).ip(), 1288, 0), address: address(number), session, key_ids, key: None }
 }
 
@@ -48,17 +48,17 @@ fn message_to(sender: &mut Session, receiver: &Member, message: &Message) -> Vec
 
 impl Session {
     /// The usage of each table, excluding the remaining budgets.
-    fn sizes(&self) -> [usize; 7] {
+    fn table_sizes(&self) -> [usize; 7] {
         let [members, claims, claimed, strangers, aside] = self.senders.sizes();
         [members, claims, claimed, strangers, aside, self.hellos.len(), self.addresses.len()]
     }
 
     #[track_caller]
-    fn assert_bounded(&self) {
-        let members = self.sizes()[0];
-        let limits = [HOSTS_MAX, 2 * members, 2 * members, NON_MEMBERS_MAX, EVICTED_MAX];
-        let limits = limits.into_iter().chain([OUTSTANDING_MAX + ANSWERED_MAX, ADDRESSES_MAX]);
-        for (index, (size, limit)) in self.sizes().into_iter().zip(limits).enumerate() {
+    fn assert_tables_bounded(&self) {
+        let members = self.table_sizes()[0];
+        let limits = [HOSTS_MAX, 2 * members, 2 * members, NON_MEMBER_SESSIONS_MAX, EVICTED_SESSIONS_MAX];
+        let limits = limits.into_iter().chain([OUTSTANDING_HELLOS_MAX + ANSWERED_HELLOS_MAX, TRACKED_ADDRESSES_MAX]);
+        for (index, (size, limit)) in self.table_sizes().into_iter().zip(limits).enumerate() {
             assert!(size <= limit, "table {index} has {size} of {limit}");
         }
     }
@@ -75,15 +75,19 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
         forger.start_session(NOW, SessionId::from_entropy(1_000 + u64::from(number)));
         let datagram = heartbeat(&mut forger, &host_member);
         let opened = host.open(NOW, address(1_000 + number), &datagram);
-        let expected = if (number as usize) < EVICTED_MAX + NON_MEMBERS_MAX { Ok(()) } else { Err(Reject::Crowded) };
+        let expected = if (number as usize) < EVICTED_SESSIONS_MAX + NON_MEMBER_SESSIONS_MAX {
+            Ok(())
+        } else {
+            Err(RejectReason::Crowded)
+        };
         assert_eq!(opened.map(|_| ()), expected, "{number}");
         if number < 3_000 {
             early_datagrams.push(datagram);
         }
     }
-    host.assert_bounded();
+    host.assert_tables_bounded();
     for datagram in &early_datagrams {
-        assert_eq!(host.open(NOW, address(5), datagram), Err(Reject::Replay));
+        assert_eq!(host.open(NOW, address(5), datagram), Err(RejectReason::Replay));
     }
     assert!(host.is_exhausted());
     let from_peer = heartbeat(&mut peer, &host_member);
@@ -95,12 +99,12 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
     assert!(host.open(NOW, address(3), &heartbeat(&mut forger, &restarted)).is_ok());
     assert!(host.open(NOW, address(2), &heartbeat(&mut peer, &restarted)).is_ok());
     for datagram in early_datagrams.iter().chain([&from_peer]) {
-        assert_eq!(host.open(NOW, address(5), datagram), Err(Reject::DoesNotOpen));
+        assert_eq!(host.open(NOW, address(5), datagram), Err(RejectReason::DoesNotOpen));
     }
 }
 
 #[test]
-fn member_churn_keeps_tables_bounded() {
+fn session_tables_stay_bounded_under_member_churn() {
     let mut host = session(1);
     let host_member = member(1, host.id());
     let mut peer_session = session(2);
@@ -111,15 +115,15 @@ fn member_churn_keeps_tables_bounded() {
         host.add_member(NOW, member(host_number, peer_session.id()));
         let datagram = heartbeat(&mut peer_session, &host_member);
         let opened = host.open(NOW, address(host_number), &datagram);
-        assert!(opened.is_ok() || opened == Err(Reject::Crowded), "{opened:?}");
+        assert!(opened.is_ok() || opened == Err(RejectReason::Crowded), "{opened:?}");
         assert!(host.open(NOW, address(7), &datagram).is_err());
         if number.is_multiple_of(3) {
             host.remove_member(member(host_number, peer_session.id()).id);
             assert!(host.open(NOW, address(7), &datagram).is_err());
         }
     }
-    assert_eq!(host.sizes()[0], HOSTS_MAX);
-    host.assert_bounded();
+    assert_eq!(host.table_sizes()[0], HOSTS_MAX);
+    host.assert_tables_bounded();
 }
 
 #[test]
@@ -137,7 +141,7 @@ fn returning_members_are_accepted_but_replays_are_not() {
         host.remove_member(member(number, peer_session.id()).id);
     }
     for (number, datagram) in (2u32..).zip(&datagrams) {
-        assert_eq!(host.open(NOW, address(number), datagram), Err(Reject::Replay));
+        assert_eq!(host.open(NOW, address(number), datagram), Err(RejectReason::Replay));
     }
     for (number, peer_session) in (2u32..).zip(&mut absent_peers) {
         assert!(host.open(NOW, address(number), &heartbeat(peer_session, &host_member)).is_ok(), "as an unknown peer");
@@ -145,9 +149,9 @@ fn returning_members_are_accepted_but_replays_are_not() {
         assert!(host.open(NOW, address(number), &heartbeat(peer_session, &host_member)).is_ok(), "as a member");
     }
     for datagram in &datagrams {
-        assert_eq!(host.open(NOW, address(9), datagram), Err(Reject::Replay));
+        assert_eq!(host.open(NOW, address(9), datagram), Err(RejectReason::Replay));
     }
-    host.assert_bounded();
+    host.assert_tables_bounded();
 }
 
 #[test]
@@ -159,29 +163,29 @@ fn hello_flood_is_limited_to_32_replies_per_second() {
         for _ in 0..10 {
             let hello = flooder.hello(now, address(1)).datagrams.remove(0);
             match host.open(now, address(2), &hello) {
-                Ok(Opened::Hello { reply }) => {
+                Ok(DecryptedDatagram::Hello { reply }) => {
                     assert!(reply.len() <= hello.len());
                     replies += 1;
                 }
-                other => assert_eq!(other, Err(Reject::HelloBudget)),
+                other => assert_eq!(other, Err(RejectReason::HelloBudget)),
             }
         }
     }
     assert!((64 + 319..=64 + 320).contains(&replies), "{replies}");
-    host.assert_bounded();
+    host.assert_tables_bounded();
     let other_hello = session(3).hello(NOW, address(1)).datagrams.remove(0);
     assert!(host.open(NOW, address(3), &other_hello).is_ok(), "other addresses are not affected");
 }
 
 #[test]
-fn spoofed_hellos_keep_tables_bounded() {
+fn session_tables_stay_bounded_under_spoofed_hellos() {
     let (mut host, mut flooder) = (session(1), session(2));
     for number in 0..20_000 {
         let hello = flooder.hello(NOW, address(number)).datagrams.remove(0);
         assert!(host.open(NOW, address(number), &hello).is_ok());
     }
-    host.assert_bounded();
-    flooder.assert_bounded();
+    host.assert_tables_bounded();
+    flooder.assert_tables_bounded();
 }
 
 #[test]
@@ -196,7 +200,7 @@ fn member_is_limited_to_256_datagrams_per_second() {
         for _ in 0..5 {
             match host.open(now, address(2), &heartbeat(&mut faulty, &host_member)) {
                 Ok(_) => accepted += 1,
-                Err(reason) => assert_eq!(reason, Reject::MemberBudget),
+                Err(reason) => assert_eq!(reason, RejectReason::MemberBudget),
             }
         }
     }
@@ -217,7 +221,7 @@ fn unverified_members_share_address_rate_limit() {
         let sender = &mut fake_members[millisecond as usize % 40];
         match host.open(now, address(2), &heartbeat(sender, &host_member)) {
             Ok(_) => accepted += 1,
-            Err(reason) => assert_eq!(reason, Reject::StrangerBudget),
+            Err(reason) => assert_eq!(reason, RejectReason::StrangerBudget),
         }
     }
     assert!((128 + 639..=128 + 641).contains(&accepted), "{accepted}");
@@ -256,7 +260,7 @@ fn node_id(rng: &mut SeededRng) -> NodeId {
 }
 
 #[test]
-fn replies_to_unverified_addresses_never_amplify() {
+fn replies_to_unverified_addresses_never_exceed_requests() {
     let mut rng = SeededRng::new(1);
     let mut host = session(1);
     let host_member = member(1, host.id());
@@ -273,8 +277,8 @@ fn replies_to_unverified_addresses_never_amplify() {
         };
         *received_bytes.entry(from.ip()).or_default() += request.len();
         match host.open(now, from, &request) {
-            Ok(Opened::Hello { reply }) => *sent_bytes.entry(from.ip()).or_default() += reply.len(),
-            Ok(Opened::Message { sender, .. }) => {
+            Ok(DecryptedDatagram::Hello { reply }) => *sent_bytes.entry(from.ip()).or_default() += reply.len(),
+            Ok(DecryptedDatagram::Message { sender, .. }) => {
                 let to = Destination::Stranger { address: sender.address, session: sender.session };
                 for _ in 0..rng.below(4) {
                     let reply = host.seal(now, &to, &any_message(&mut rng));
@@ -282,7 +286,7 @@ fn replies_to_unverified_addresses_never_amplify() {
                     *sent_bytes.entry(from.ip()).or_default() += bytes;
                 }
             }
-            Ok(Opened::Welcome { .. }) => unreachable!("no hello was sent"),
+            Ok(DecryptedDatagram::Welcome { .. }) => unreachable!("no hello was sent"),
             Err(_) => {}
         }
         assert!(sent_bytes.get(&from.ip()).unwrap_or(&0) <= &received_bytes[&from.ip()]);
@@ -292,7 +296,7 @@ fn replies_to_unverified_addresses_never_amplify() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(CASES))]
+    #![proptest_config(ProptestConfig::with_cases(PROPTEST_CASES))]
 
     #[test]
     fn random_bytes_are_rejected_without_state_change(
@@ -303,7 +307,7 @@ proptest! {
         let mut host = session(1);
         host.add_member(NOW, member(2, SessionId::from_entropy(2)));
         host.hello(NOW, address(3));
-        let before = host.sizes();
+        let before = host.table_sizes();
         let mut bytes = bytes;
         if let Some((kind, uses_known_key, session, counter)) = header
             && bytes.len() >= 16
@@ -315,9 +319,9 @@ proptest! {
         }
         let from = SocketAddr::from((from, 1288));
         prop_assert!(host.open(NOW, from, &bytes).is_err());
-        prop_assert_eq!(host.sizes(), before);
-        prop_assert_eq!(host.rejects().len(), 1);
-        prop_assert_eq!(host.rejects()[0].last_sender, Some(from.ip()));
+        prop_assert_eq!(host.table_sizes(), before);
+        prop_assert_eq!(host.reject_counts().len(), 1);
+        prop_assert_eq!(host.reject_counts()[0].last_sender, Some(from.ip()));
     }
 
     #[test]
@@ -330,15 +334,15 @@ proptest! {
         let cipher = faulty.keyring.keys()[0].cluster_cipher();
         let bytes = faulty.sealer.seal(&cipher, DatagramKind::Data, host.id().get(), &text).unwrap();
         let result = host.open(NOW, address(2), &bytes);
-        prop_assert!(matches!(result, Err(Reject::Malformed | Reject::NewerMessage)), "{:?}", result);
-        prop_assert_eq!(host.open(NOW, address(2), &bytes), Err(Reject::Replay));
+        prop_assert!(matches!(result, Err(RejectReason::Malformed | RejectReason::NewerMessage)), "{:?}", result);
+        prop_assert_eq!(host.open(NOW, address(2), &bytes), Err(RejectReason::Replay));
     }
 }
 
 /// A host that signs its records.
 fn signing_session(seed: u8) -> Session {
     let keys = SessionKeys::generate([seed; 32], true);
-    Session::new(NOW, "lab", Keyring::open("lab"), NetworkList::default(), DATAGRAM_DEFAULT, keys)
+    Session::new(NOW, "lab", Keyring::for_open_network("lab"), NetworkList::default(), DATAGRAM_DEFAULT, keys)
 }
 
 fn member_with_key(number: u32, session: &Session) -> Member {
@@ -346,31 +350,38 @@ fn member_with_key(number: u32, session: &Session) -> Member {
 }
 
 #[test]
-fn welcome_matches_hello_size_and_cannot_be_forged() {
+fn welcome_reply_is_unforgeable_and_same_size_as_hello() {
     for (mut requester, mut responder) in
         [(signing_session(1), signing_session(2)), (session(1), signing_session(2)), (signing_session(1), session(2))]
     {
         let hello = requester.hello(NOW, address(2)).datagrams.remove(0);
-        let Ok(Opened::Hello { reply }) = responder.open(NOW, address(1), &hello) else { panic!("expected a hello") };
+        let Ok(DecryptedDatagram::Hello { reply }) = responder.open(NOW, address(1), &hello) else {
+            panic!("expected a hello")
+        };
         assert_eq!(reply.len(), hello.len());
         let opened = requester.open(NOW, address(2), &reply);
-        assert!(matches!(opened, Ok(Opened::Welcome { session, .. }) if session == responder.id()), "{opened:?}");
+        assert!(
+            matches!(opened, Ok(DecryptedDatagram::Welcome { session, .. }) if session == responder.id()),
+            "{opened:?}"
+        );
     }
     // An attacker who received the hello answers in another host's session, whose public key is known to all.
     let (mut requester, mut attacker, victim) = (signing_session(1), signing_session(3), signing_session(2));
     let hello = requester.hello(NOW, address(2)).datagrams.remove(0);
     let header = Header::read(&hello).unwrap();
-    let (cipher, text) = attacker.unseal(&header, None, UNKNOWN_RECEIVER, &hello).unwrap();
+    let (cipher, text) = attacker.decrypt_datagram(&header, None, UNKNOWN_RECEIVER, &hello).unwrap();
     let challenge = attacker.store_peer_key(header.session, &text).unwrap();
-    let answer = challenge_response(attacker.secret_with(NOW, header.session).unwrap(), challenge);
+    let answer = challenge_response(attacker.shared_secret_with(NOW, header.session).unwrap(), challenge);
     let welcome = [&header.counter.to_be_bytes()[..], &answer, &victim.public_key().unwrap()].concat();
     attacker.sealer.start_session(victim.id());
     let forged = attacker.sealer.seal(&cipher, DatagramKind::Welcome, header.session.get(), &welcome).unwrap();
-    assert_eq!(requester.open(NOW, address(2), &forged), Err(Reject::Unasked));
+    assert_eq!(requester.open(NOW, address(2), &forged), Err(RejectReason::Unasked));
     // The real host's welcome is still accepted.
     let mut victim = victim;
-    let Ok(Opened::Hello { reply }) = victim.open(NOW, address(1), &hello) else { panic!("expected a hello") };
-    assert!(matches!(requester.open(NOW, address(2), &reply), Ok(Opened::Welcome { .. })));
+    let Ok(DecryptedDatagram::Hello { reply }) = victim.open(NOW, address(1), &hello) else {
+        panic!("expected a hello")
+    };
+    assert!(matches!(requester.open(NOW, address(2), &reply), Ok(DecryptedDatagram::Welcome { .. })));
 }
 
 #[test]
@@ -381,12 +392,15 @@ fn cluster_key_holder_cannot_impersonate_or_eavesdrop() {
     let genuine = heartbeat(&mut peer, &host_member);
     attacker.sealer.start_session(peer.id());
     let forged = heartbeat(&mut attacker, &host_member);
-    assert_eq!(host.open(NOW, address(2), &forged), Err(Reject::DoesNotOpen));
+    assert_eq!(host.open(NOW, address(2), &forged), Err(RejectReason::DoesNotOpen));
     assert!(host.open(NOW, address(2), &genuine).is_ok());
     // The forgery does not use up that session's counters either.
     assert!(host.open(NOW, address(2), &heartbeat(&mut peer, &host_member)).is_ok() && !host.is_exhausted());
     attacker.add_member(NOW, member_with_key(2, &peer));
     let header = Header::read(&genuine).unwrap();
     let secret = attacker.keys.shared_secret(&peer.public_key().unwrap());
-    assert_eq!(attacker.unseal(&header, secret, host.id().get(), &genuine).map(|_| ()), Err(Reject::DoesNotOpen));
+    assert_eq!(
+        attacker.decrypt_datagram(&header, secret, host.id().get(), &genuine).map(|_| ()),
+        Err(RejectReason::DoesNotOpen)
+    );
 }

@@ -6,7 +6,7 @@ use crate::model::RejectCount;
 
 /// Why a datagram was rejected, in the order of the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reject {
+pub enum RejectReason {
     /// It was queued in the socket too long and was not processed.
     Late,
     /// The sender's address is not in valid_ips.
@@ -45,7 +45,7 @@ pub enum Reject {
     NewerMessage,
 }
 
-impl Reject {
+impl RejectReason {
     /// All reasons, in the order in which they are checked.
     pub const ALL: [Self; 18] = [
         Self::Late,
@@ -129,8 +129,8 @@ impl Reject {
 
 /// The count for each reason.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Rejects {
-    counts: [RejectTally; Reject::ALL.len()],
+pub(super) struct RejectCounters {
+    counts: [RejectTally; RejectReason::ALL.len()],
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -139,8 +139,8 @@ struct RejectTally {
     last_sender: Option<IpAddr>,
 }
 
-impl Rejects {
-    pub fn record(&mut self, reason: Reject, sender: IpAddr) {
+impl RejectCounters {
+    pub fn record(&mut self, reason: RejectReason, sender: IpAddr) {
         let tally = &mut self.counts[reason as usize];
         tally.count = tally.count.saturating_add(1);
         tally.last_sender = Some(sender);
@@ -148,7 +148,7 @@ impl Rejects {
 
     /// The reasons that occurred, most frequent first.
     pub fn list(&self) -> Vec<RejectCount> {
-        let occurred = Reject::ALL.into_iter().zip(&self.counts).filter(|(_, tally)| tally.count > 0);
+        let occurred = RejectReason::ALL.into_iter().zip(&self.counts).filter(|(_, tally)| tally.count > 0);
         let mut list: Vec<RejectCount> = occurred
             .map(|(reason, tally)| RejectCount {
                 reason: reason.as_str().to_owned(),
@@ -166,29 +166,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reason_names_are_unique_and_round_trip() {
-        for (index, reason) in Reject::ALL.into_iter().enumerate() {
+    fn reject_reason_names_are_unique_and_round_trip() {
+        for (index, reason) in RejectReason::ALL.into_iter().enumerate() {
             assert_eq!(reason as usize, index);
-            assert_eq!(Reject::from_name(reason.as_str()), Some(reason));
+            assert_eq!(RejectReason::from_name(reason.as_str()), Some(reason));
             assert!(reason.as_str().bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'));
             assert!(!reason.explanation().is_empty());
         }
-        assert_eq!(Reject::from_name("bad luck"), None);
+        assert_eq!(RejectReason::from_name("bad luck"), None);
     }
 
     #[test]
-    fn counts_sort_by_frequency_and_saturate() {
+    fn reject_counts_sort_by_frequency_and_never_overflow() {
         let sender = |host| IpAddr::from([192, 0, 2, host]);
-        let mut rejects = Rejects::default();
-        rejects.record(Reject::Replay, sender(1));
-        rejects.record(Reject::NotOurs, sender(2));
-        rejects.record(Reject::NotOurs, sender(3));
+        let mut rejects = RejectCounters::default();
+        rejects.record(RejectReason::Replay, sender(1));
+        rejects.record(RejectReason::NotOurs, sender(2));
+        rejects.record(RejectReason::NotOurs, sender(3));
         let listed: Vec<_> =
             rejects.list().into_iter().map(|reject| (reject.reason, reject.count, reject.last_sender)).collect();
         let expected = [("not_ours", 2, sender(3)), ("replay", 1, sender(1))];
         assert_eq!(listed, expected.map(|(reason, count, last)| (reason.to_owned(), count, Some(last))));
-        rejects.counts[Reject::Replay as usize].count = u64::MAX;
-        rejects.record(Reject::Replay, sender(1));
+        rejects.counts[RejectReason::Replay as usize].count = u64::MAX;
+        rejects.record(RejectReason::Replay, sender(1));
         assert_eq!(rejects.list()[0].count, u64::MAX);
     }
 }

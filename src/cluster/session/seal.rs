@@ -4,7 +4,7 @@ use aes_gcm_siv::aead::AeadInOut;
 use aes_gcm_siv::{Nonce, Tag};
 
 use super::keyring::Cipher;
-use super::rejects::Reject;
+use super::rejects::RejectReason;
 use crate::model::SessionId;
 use crate::wire::limits::{DATAGRAM_MAX, SEAL_OVERHEAD};
 
@@ -15,14 +15,14 @@ const MAGIC: u8 = 0xb5;
 const VERSION: u8 = 2;
 
 /// The highest version that is attributed to a newer peermon. Higher values are noise.
-const FUTURE_VERSIONS_MAX: u8 = 16;
+const RECOGNIZED_NEWER_VERSIONS: u8 = 16;
 
 /// Magic, version, kind, key id, session, counter.
 const HEADER_LEN: usize = 16;
 
-const TAG_LEN: usize = 16;
+const AUTH_TAG_LEN: usize = 16;
 
-const _: () = assert!(HEADER_LEN + TAG_LEN == SEAL_OVERHEAD, "wire reserves room for this");
+const _: () = assert!(HEADER_LEN + AUTH_TAG_LEN == SEAL_OVERHEAD, "wire reserves room for this");
 
 /// The placeholder for an unknown receiver session. Only hellos use it.
 pub(super) const UNKNOWN_RECEIVER: u64 = 0;
@@ -52,30 +52,31 @@ pub(super) struct Header {
 
 impl Header {
     /// Parses the header of `datagram` if it is well-formed.
-    pub fn read(datagram: &[u8]) -> Result<Self, Reject> {
+    pub fn read(datagram: &[u8]) -> Result<Self, RejectReason> {
         let (Some((header, _)), true) = (datagram.split_first_chunk::<HEADER_LEN>(), datagram.len() <= DATAGRAM_MAX)
         else {
-            return Err(Reject::NotOurs);
+            return Err(RejectReason::NotOurs);
         };
         let [magic, version, kind, key_id, rest @ ..] = *header;
         if magic != MAGIC || datagram.len() < SEAL_OVERHEAD {
-            return Err(Reject::NotOurs);
+            return Err(RejectReason::NotOurs);
         }
         if (1..VERSION).contains(&version) {
-            return Err(Reject::OlderVersion);
+            return Err(RejectReason::OlderVersion);
         }
         if version != VERSION {
-            let is_newer = (VERSION + 1..=VERSION + FUTURE_VERSIONS_MAX).contains(&version);
-            return Err(if is_newer { Reject::NewerVersion } else { Reject::NotOurs });
+            let is_newer = (VERSION + 1..=VERSION + RECOGNIZED_NEWER_VERSIONS).contains(&version);
+            return Err(if is_newer { RejectReason::NewerVersion } else { RejectReason::NotOurs });
         }
         let kind = match kind {
             1 => DatagramKind::Hello,
             2 => DatagramKind::Welcome,
             3 => DatagramKind::Data,
-            _ => return Err(Reject::NotOurs),
+            _ => return Err(RejectReason::NotOurs),
         };
         let [s0, s1, s2, s3, s4, s5, s6, s7, c0, c1, c2, c3] = rest;
-        let session = SessionId::new(u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7])).ok_or(Reject::NotOurs)?;
+        let session =
+            SessionId::new(u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7])).ok_or(RejectReason::NotOurs)?;
         Ok(Self { kind, key_id, session, counter: u32::from_be_bytes([c0, c1, c2, c3]) })
     }
 
@@ -97,7 +98,7 @@ impl Header {
 
 /// Encrypts in this host's session, with a unique counter per datagram, and decrypts peers' datagrams.
 #[derive(Clone, Debug)]
-pub(super) struct Sealer {
+pub(super) struct DatagramEncryptor {
     session: SessionId,
     /// The next counter. A value beyond the counter's range means that the session is exhausted.
     counter: u64,
@@ -105,7 +106,7 @@ pub(super) struct Sealer {
     network: Box<[u8]>,
 }
 
-impl Sealer {
+impl DatagramEncryptor {
     pub fn new(network: &str, session: SessionId) -> Self {
         let length = u64::try_from(network.len()).unwrap_or(u64::MAX).to_be_bytes();
         Self { session, counter: 0, network: [&length, network.as_bytes()].concat().into() }
@@ -127,7 +128,7 @@ impl Sealer {
     }
 
     /// Skips all counters below `counter`.
-    pub fn skip_to(&mut self, counter: u32) {
+    pub fn skip_to_counter(&mut self, counter: u32) {
         self.counter = self.counter.max(u64::from(counter));
     }
 
@@ -152,7 +153,7 @@ impl Sealer {
 
     /// Decrypts `datagram`, whose header is `header`, if it was encrypted with this cipher for `receiver`.
     pub fn open(&self, cipher: &Cipher, header: &Header, receiver: u64, datagram: &[u8]) -> Option<Vec<u8>> {
-        let (ciphertext, tag) = datagram.get(HEADER_LEN..)?.split_last_chunk::<TAG_LEN>()?;
+        let (ciphertext, tag) = datagram.get(HEADER_LEN..)?.split_last_chunk::<AUTH_TAG_LEN>()?;
         let mut text = ciphertext.to_vec();
         cipher
             .cipher

@@ -10,63 +10,63 @@ use std::time::Duration;
 
 use super::keyring::KEYS_MAX;
 use super::lru::LruMap;
-use super::pairs::PairKey;
-use super::window::{ReplayWindow, WINDOW};
+use super::pairs::PairwiseKeyState;
+use super::window::{REPLAY_WINDOW_SIZE, ReplayWindow};
 use crate::cluster::rate_limit::{Rate, TokenBucket};
 use crate::model::{IdMap, Member, NodeId, SessionId, Timestamp};
 use crate::wire::limits::HOSTS_MAX;
 
 /// Maximum non-member sessions with a replay window, enough for a mass join. The most recently heard are kept.
-pub(super) const NON_MEMBERS_MAX: usize = 1_024;
+pub(super) const NON_MEMBER_SESSIONS_MAX: usize = 1_024;
 
 /// Maximum sessions for which only the highest counter is kept: an hour of a large lab's restarts, in 2 MiB. Beyond
 /// this the host starts a new session, which invalidates all earlier datagrams.
-pub(super) const EVICTED_MAX: usize = 65_536;
+pub(super) const EVICTED_SESSIONS_MAX: usize = 65_536;
 
 /// How long a member's previous session stays valid: 2 T at the default interval. Datagrams in flight need only
 /// milliseconds, but the victim of forged metadata needs time to respond.
 const PREVIOUS_SESSION_GRACE: Duration = Duration::from_secs(40);
 
 /// Maximum members considered for one session. A cloned machine makes two.
-const CLAIMANTS_MAX: usize = 8;
+const MEMBERS_PER_SESSION_MAX: usize = 8;
 
 /// The datagram rate limit per member. A relay in the largest network, or a full table transfer, needs a tenth of it.
-const MEMBER_RATE: Rate = Rate { burst: 512, refill_interval: Duration::from_micros(3_906) };
+const MEMBER_DATAGRAM_RATE: Rate = Rate { burst: 512, refill_interval: Duration::from_micros(3_906) };
 
 /// The rate limit for hellos to a member whose address has not responded in its current session. Responses can be lost,
 /// but metadata may also name a victim's address.
 const HELLO_RATE: Rate = Rate { burst: 4, refill_interval: Duration::from_secs(5) };
 
 /// Maximum sessions whose rejected counters are tracked. An attack on more at once cannot be countered anyway.
-const REJECTED_MAX: usize = 1_024;
+const REJECTED_SESSIONS_MAX: usize = 1_024;
 
 /// This many consecutive repeated counters cannot be network duplicates, each of which follows an accepted original.
-const DUPLICATES_MAX: u32 = 2;
+const CONSECUTIVE_DUPLICATES_MAX: u32 = 2;
 
 /// Minimum time between notices to a session's owner.
-const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+const REPLAY_NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The counters of one session that were rejected since the last accepted one.
 #[derive(Clone, Copy, Debug, Default)]
 struct RejectedCounters {
-    consecutive: u32,
+    consecutive_rejections: u32,
     notified_at: Option<Timestamp>,
 }
 
 /// All senders.
 #[derive(Clone, Debug)]
-pub(super) struct Senders {
+pub(super) struct SenderTable {
     members: IdMap<Peer>,
     /// The members that claim each session.
     claims: BTreeSet<(SessionId, NodeId)>,
     /// The windows of claimed sessions.
-    member_windows: BTreeMap<SessionId, ReplayWindow>,
+    member_replay_windows: BTreeMap<SessionId, ReplayWindow>,
     /// The windows of other sessions.
-    non_member_windows: LruMap<SessionId, ReplayWindow>,
-    /// The highest counter of each session evicted from `non_member_windows`.
+    non_member_replay_windows: LruMap<SessionId, ReplayWindow>,
+    /// The highest counter of each session evicted from `non_member_replay_windows`.
     evicted_counters: BTreeMap<SessionId, u32>,
     /// Whether `evicted_counters` has overflowed, so that an unknown session may have been heard before.
-    is_full: bool,
+    is_session_table_full: bool,
     rejected: LruMap<SessionId, RejectedCounters>,
 }
 
@@ -79,11 +79,11 @@ pub(super) struct Peer {
     key_ids: [u8; KEYS_MAX],
     key_count: u8,
     /// The pairwise secret of its current session.
-    pub pair_key: Option<PairKey>,
-    budget: TokenBucket,
+    pub pair_key: Option<PairwiseKeyState>,
+    datagram_rate_limit: TokenBucket,
     /// Whether its address answered our hello in its session.
     pub is_verified: bool,
-    hello_budget: TokenBucket,
+    hello_rate_limit: TokenBucket,
 }
 
 /// A member's previous session.
@@ -113,16 +113,16 @@ impl Peer {
     }
 }
 
-impl Senders {
+impl SenderTable {
     pub fn new() -> Self {
         Self {
             members: IdMap::default(),
             claims: BTreeSet::new(),
-            member_windows: BTreeMap::new(),
-            non_member_windows: LruMap::new(NON_MEMBERS_MAX),
+            member_replay_windows: BTreeMap::new(),
+            non_member_replay_windows: LruMap::new(NON_MEMBER_SESSIONS_MAX),
             evicted_counters: BTreeMap::new(),
-            is_full: false,
-            rejected: LruMap::new(REJECTED_MAX),
+            is_session_table_full: false,
+            rejected: LruMap::new(REJECTED_SESSIONS_MAX),
         }
     }
 
@@ -131,8 +131,8 @@ impl Senders {
     }
 
     /// The member that owns `session`. If several claim it, the one at this address.
-    pub fn owner(&self, now: Timestamp, session: SessionId, address: IpAddr) -> Option<NodeId> {
-        let claims = self.claimants_of(session).take(CLAIMANTS_MAX);
+    pub fn session_owner(&self, now: Timestamp, session: SessionId, address: IpAddr) -> Option<NodeId> {
+        let claims = self.members_claiming_session(session).take(MEMBERS_PER_SESSION_MAX);
         let mut owners =
             claims.filter(|id| self.members.get(*id).is_some_and(|peer| peer.is_valid_session(now, session)));
         let first = owners.next()?;
@@ -145,12 +145,12 @@ impl Senders {
 
     /// Whether a member's rate limit allows another datagram.
     pub fn allow_datagram(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(id).is_some_and(|peer| peer.budget.try_take(now))
+        self.members.get_mut(id).is_some_and(|peer| peer.datagram_rate_limit.try_take(now))
     }
 
     /// Whether `counter` was, or may have been, seen before in `session`.
     pub fn has_seen(&self, session: SessionId, counter: u32) -> bool {
-        match self.member_windows.get(&session).or_else(|| self.non_member_windows.get(session)) {
+        match self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session)) {
             Some(window) => window.has_seen(counter),
             None => self.evicted_counters.get(&session).is_some_and(|highest| counter <= *highest),
         }
@@ -158,15 +158,15 @@ impl Senders {
 
     /// Records an authenticated `counter` in `session`. Returns false if an unknown session cannot be distinguished
     /// from a forgotten one, in which case the datagram must be rejected.
-    pub fn mark(&mut self, session: SessionId, counter: u32) -> bool {
-        self.rejected.get_mut(session).into_iter().for_each(|rejected| rejected.consecutive = 0);
-        if let Some(window) = self.member_windows.get_mut(&session) {
-            window.mark(counter);
-        } else if let Some(window) = self.non_member_windows.touch(session) {
-            window.mark(counter);
+    pub fn record_counter(&mut self, session: SessionId, counter: u32) -> bool {
+        self.rejected.get_mut(session).into_iter().for_each(|rejected| rejected.consecutive_rejections = 0);
+        if let Some(window) = self.member_replay_windows.get_mut(&session) {
+            window.mark_seen(counter);
+        } else if let Some(window) = self.non_member_replay_windows.touch(session) {
+            window.mark_seen(counter);
         } else {
-            let Some(mut window) = self.unclaimed_window(session) else { return false };
-            window.mark(counter);
+            let Some(mut window) = self.take_unclaimed_replay_window(session) else { return false };
+            window.mark_seen(counter);
             self.keep_non_member_window(session, window);
         }
         true
@@ -176,15 +176,18 @@ impl Senders {
     /// duplicate and the owner was not just notified, returns the highest counter seen, for the owner to compare with
     /// its own.
     pub fn record_rejected(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
-        let window = self.member_windows.get(&session).or_else(|| self.non_member_windows.get(session));
+        let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session));
         let highest = window.map_or_else(|| self.evicted_counters.get(&session).copied(), ReplayWindow::highest)?;
         if self.rejected.touch(session).is_none() {
             self.rejected.insert(session, RejectedCounters::default());
         }
         let rejected = self.rejected.get_mut(session)?;
-        rejected.consecutive += 1;
-        let is_duplicate = u64::from(counter) + WINDOW > u64::from(highest) && rejected.consecutive < DUPLICATES_MAX;
-        if is_duplicate || rejected.notified_at.is_some_and(|notified_at| now.since(notified_at) < NOTICE_INTERVAL) {
+        rejected.consecutive_rejections += 1;
+        let is_duplicate = u64::from(counter) + REPLAY_WINDOW_SIZE > u64::from(highest)
+            && rejected.consecutive_rejections < CONSECUTIVE_DUPLICATES_MAX;
+        if is_duplicate
+            || rejected.notified_at.is_some_and(|notified_at| now.since(notified_at) < REPLAY_NOTICE_INTERVAL)
+        {
             return None;
         }
         rejected.notified_at = Some(now);
@@ -193,12 +196,12 @@ impl Senders {
 
     /// Whether a hello may be sent to an unverified member.
     pub fn allow_hello(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(id).is_some_and(|peer| peer.hello_budget.try_take(now))
+        self.members.get_mut(id).is_some_and(|peer| peer.hello_rate_limit.try_take(now))
     }
 
     /// Records that `address` answered our hello in `session`. Returns the members that this verifies.
     pub fn mark_verified(&mut self, address: SocketAddr, session: SessionId) -> Vec<NodeId> {
-        let claimants: Vec<NodeId> = self.claimants_of(session).take(CLAIMANTS_MAX).collect();
+        let claimants: Vec<NodeId> = self.members_claiming_session(session).take(MEMBERS_PER_SESSION_MAX).collect();
         let mut try_verify = |id: &NodeId| {
             let peer = self.members.get_mut(*id).filter(|peer| (peer.address, peer.session) == (address, session));
             peer.map(|peer| peer.is_verified = true).is_some()
@@ -231,17 +234,19 @@ impl Senders {
             pair_key: existing
                 .filter(|peer| peer.session == member.session)
                 .and_then(|peer| peer.pair_key)
-                .or(member.key.map(PairKey::Pending)),
-            budget: existing.map_or_else(|| TokenBucket::with_rate(now, MEMBER_RATE), |peer| peer.budget),
+                .or(member.key.map(PairwiseKeyState::Pending)),
+            datagram_rate_limit: existing
+                .map_or_else(|| TokenBucket::with_rate(now, MEMBER_DATAGRAM_RATE), |peer| peer.datagram_rate_limit),
             is_verified: is_verified
                 || existing.is_some_and(|peer| peer.is_verified && peer.has_address_and_session(member)),
-            hello_budget: existing.map_or_else(|| TokenBucket::with_rate(now, HELLO_RATE), |peer| peer.hello_budget),
+            hello_rate_limit: existing
+                .map_or_else(|| TokenBucket::with_rate(now, HELLO_RATE), |peer| peer.hello_rate_limit),
         };
         self.members.insert(member.id, peer);
-        self.claim(member.session, member.id);
+        self.add_session_claim(member.session, member.id);
         let expired_session = existing.and_then(|peer| peer.previous).map(|previous| previous.session);
         if let Some(session) = expired_session.filter(|session| !peer.claims_session(*session)) {
-            self.release(session, member.id);
+            self.remove_session_claim(session, member.id);
         }
     }
 
@@ -249,69 +254,70 @@ impl Senders {
     pub fn remove_member(&mut self, id: NodeId) {
         if let Some(peer) = self.members.remove(id) {
             for session in peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]) {
-                self.release(session, id);
+                self.remove_session_claim(session, id);
             }
         }
     }
 
     /// Clears the windows after this host starts a new session, in which no earlier datagram can be decrypted.
-    pub fn clear_windows(&mut self) {
+    pub fn clear_replay_windows(&mut self) {
         for peer in self.members.values_mut() {
             // Members do not know the new session's key yet, so a handshake comes first.
             (peer.pair_key, peer.is_verified) = (None, false);
         }
-        self.member_windows = self.claims.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
-        self.non_member_windows.clear();
+        self.member_replay_windows = self.claims.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
+        self.non_member_replay_windows.clear();
         self.rejected.clear();
         self.evicted_counters.clear();
-        self.is_full = false;
+        self.is_session_table_full = false;
     }
 
     /// Whether no further unknown session can be accepted.
-    pub fn is_full(&self) -> bool {
-        self.is_full
+    pub fn is_session_table_full(&self) -> bool {
+        self.is_session_table_full
     }
 
     /// The previous session and key of `member`, if they have changed.
-    pub fn previous_pair_key(&self, member: &Member) -> Option<(SessionId, PairKey)> {
+    pub fn previous_pair_key(&self, member: &Member) -> Option<(SessionId, PairwiseKeyState)> {
         let peer = self.members.get(member.id).filter(|peer| peer.session != member.session)?;
         Some((peer.session, peer.pair_key?))
     }
 
     /// The pairwise secret of `session`, if it belongs to a member.
-    pub fn pair_key_mut(&mut self, session: SessionId) -> Option<&mut PairKey> {
-        let id =
-            self.claimants_of(session).find(|id| self.members.get(*id).is_some_and(|peer| peer.session == session))?;
+    pub fn pair_key_mut(&mut self, session: SessionId) -> Option<&mut PairwiseKeyState> {
+        let id = self
+            .members_claiming_session(session)
+            .find(|id| self.members.get(*id).is_some_and(|peer| peer.session == session))?;
         self.members.get_mut(id)?.pair_key.as_mut()
     }
 
-    fn claimants_of(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
+    fn members_claiming_session(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
         let (first, last) = (NodeId::from_bytes([0; 6]), NodeId::from_bytes([u8::MAX; 6]));
         self.claims.range((session, first)..=(session, last)).map(|(_, id)| *id)
     }
 
-    fn claim(&mut self, session: SessionId, id: NodeId) {
+    fn add_session_claim(&mut self, session: SessionId, id: NodeId) {
         self.claims.insert((session, id));
-        if !self.member_windows.contains_key(&session)
-            && let Some(window) = self.unclaimed_window(session)
+        if !self.member_replay_windows.contains_key(&session)
+            && let Some(window) = self.take_unclaimed_replay_window(session)
         {
-            self.member_windows.insert(session, window);
+            self.member_replay_windows.insert(session, window);
         }
     }
 
     /// Removes and returns the window of an unclaimed session. `None` means that its state may have been forgotten.
-    fn unclaimed_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
+    fn take_unclaimed_replay_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
         let known = self
-            .non_member_windows
+            .non_member_replay_windows
             .remove(session)
             .or_else(|| self.evicted_counters.remove(&session).map(ReplayWindow::from_highest));
-        known.or_else(|| (!self.is_full).then_some(ReplayWindow::EMPTY))
+        known.or_else(|| (!self.is_session_table_full).then_some(ReplayWindow::EMPTY))
     }
 
-    fn release(&mut self, session: SessionId, id: NodeId) {
+    fn remove_session_claim(&mut self, session: SessionId, id: NodeId) {
         self.claims.remove(&(session, id));
-        if self.claimants_of(session).next().is_none()
-            && let Some(window) = self.member_windows.remove(&session)
+        if self.members_claiming_session(session).next().is_none()
+            && let Some(window) = self.member_replay_windows.remove(&session)
         {
             self.keep_non_member_window(session, window);
         }
@@ -321,15 +327,15 @@ impl Senders {
         if window.highest().is_none() {
             return;
         }
-        let evicted = self.non_member_windows.insert(session, window);
+        let evicted = self.non_member_replay_windows.insert(session, window);
         let Some((session, Some(highest))) = evicted.map(|(session, window)| (session, window.highest())) else {
             return;
         };
-        if self.evicted_counters.len() < EVICTED_MAX {
+        if self.evicted_counters.len() < EVICTED_SESSIONS_MAX {
             self.evicted_counters.insert(session, highest);
         }
         // After an overflow, an entry may be missing.
-        self.is_full |= self.evicted_counters.len() >= EVICTED_MAX;
+        self.is_session_table_full |= self.evicted_counters.len() >= EVICTED_SESSIONS_MAX;
     }
 
     /// The usage of each table. Exactly the members' sessions must be claimed.
@@ -339,12 +345,14 @@ impl Senders {
         let expected_claims =
             self.members.iter().flat_map(|(id, peer)| sessions(peer).map(move |session| (session, id)));
         assert_eq!(self.claims, expected_claims.collect());
-        assert!(self.member_windows.keys().all(|session| self.claimants_of(*session).next().is_some()));
+        assert!(
+            self.member_replay_windows.keys().all(|session| self.members_claiming_session(*session).next().is_some())
+        );
         [
             self.members.len(),
             self.claims.len(),
-            self.member_windows.len(),
-            self.non_member_windows.len(),
+            self.member_replay_windows.len(),
+            self.non_member_replay_windows.len(),
             self.evicted_counters.len(),
         ]
     }

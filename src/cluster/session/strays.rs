@@ -8,7 +8,7 @@ use super::lru::LruMap;
 use crate::model::Timestamp;
 
 /// Maximum addresses tracked. One responding peer is enough to rejoin.
-const ADDRESSES_MAX: usize = 64;
+const TRACKED_ADDRESSES_MAX: usize = 64;
 
 /// Minimum time between two reports of an address, since our hello is already on its way.
 const REPLY_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,12 +20,12 @@ pub(super) struct StraySenders(LruMap<IpAddr, StrayAddress>);
 #[derive(Clone, Copy, Debug, Default)]
 struct StrayAddress {
     bytes: usize,
-    quiet_until: Timestamp,
+    next_reply_time: Timestamp,
 }
 
 impl StraySenders {
     pub fn new() -> Self {
-        Self(LruMap::new(ADDRESSES_MAX))
+        Self(LruMap::new(TRACKED_ADDRESSES_MAX))
     }
 
     /// Credits an unauthenticated datagram to its source address, and returns whether a reply of `reply_len` bytes may
@@ -33,14 +33,14 @@ impl StraySenders {
     pub fn allow_reply(&mut self, now: Timestamp, from: IpAddr, bytes: usize, reply_len: usize) -> bool {
         let from = from.to_canonical();
         if self.0.get(from).is_none() {
-            self.0.insert(from, StrayAddress { bytes: 0, quiet_until: now });
+            self.0.insert(from, StrayAddress { bytes: 0, next_reply_time: now });
         }
         let Some(state) = self.0.touch(from) else { return false };
         state.bytes = (state.bytes + bytes).min(2 * reply_len);
-        if state.bytes < reply_len || now < state.quiet_until {
+        if state.bytes < reply_len || now < state.next_reply_time {
             return false;
         }
-        *state = StrayAddress { bytes: state.bytes - reply_len, quiet_until: now.after(REPLY_INTERVAL) };
+        *state = StrayAddress { bytes: state.bytes - reply_len, next_reply_time: now.after(REPLY_INTERVAL) };
         true
     }
 }
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stray_replies_are_rate_limited_and_never_amplify() {
+    fn replies_to_stray_datagrams_are_limited_in_rate_and_size() {
         let at_millis = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
         let mut strays = StraySenders::new();
         let mut receive = |millis, bytes| strays.allow_reply(at_millis(millis), [192, 0, 2, 1].into(), bytes, 36);

@@ -2,19 +2,19 @@
 
 /// How far a datagram's counter may lag. A sender has one counter for all receivers, so this covers several seconds of
 /// its traffic even in a large network. It takes 128 bytes per sender.
-pub(super) const WINDOW: u64 = 1_024;
+pub(super) const REPLAY_WINDOW_SIZE: u64 = 1_024;
 
-const WORD: u64 = u64::BITS as u64;
-const WORDS: usize = (WINDOW / WORD) as usize;
+const BITS_PER_WORD: u64 = u64::BITS as u64;
+const BITMAP_WORD_COUNT: usize = (REPLAY_WINDOW_SIZE / BITS_PER_WORD) as usize;
 
 /// The counters seen in one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ReplayWindow {
     /// The highest counter seen plus one, or 0 if there was none.
     next: u64,
-    /// Counter c of the last [`WINDOW`] is stored at bit c modulo [`WINDOW`]. It is allocated on first use, because
+    /// Counter c of the last [`REPLAY_WINDOW_SIZE`] is stored at bit c modulo [`REPLAY_WINDOW_SIZE`]. It is allocated on first use, because
     /// most members of a large network never send to this host.
-    seen: Option<Box<[u64; WORDS]>>,
+    seen: Option<Box<[u64; BITMAP_WORD_COUNT]>>,
 }
 
 impl ReplayWindow {
@@ -23,7 +23,7 @@ impl ReplayWindow {
 
     /// The window of a sender for which only the highest counter is known.
     pub fn from_highest(highest: u32) -> Self {
-        Self { next: u64::from(highest) + 1, seen: Some(Box::new([u64::MAX; WORDS])) }
+        Self { next: u64::from(highest) + 1, seen: Some(Box::new([u64::MAX; BITMAP_WORD_COUNT])) }
     }
 
     /// The highest counter seen.
@@ -37,25 +37,25 @@ impl ReplayWindow {
         if counter >= self.next {
             return false;
         }
-        self.next - counter > WINDOW || self.word(counter) & bit(counter) != 0
+        self.next - counter > REPLAY_WINDOW_SIZE || self.word(counter) & bit_mask(counter) != 0
     }
 
     /// Records `counter`. One that is older than the window has no effect.
-    pub fn mark(&mut self, counter: u32) {
+    pub fn mark_seen(&mut self, counter: u32) {
         let counter = u64::from(counter);
-        if counter >= self.next + WINDOW {
+        if counter >= self.next + REPLAY_WINDOW_SIZE {
             self.seen = None;
         } else {
             // The skipped counters were not seen. Clear their bits, which belonged to counters that leave the window.
             let mut skipped = self.next;
             while skipped < counter {
-                let whole_word = skipped.is_multiple_of(WORD) && counter - skipped >= WORD;
-                *self.word_mut(skipped) &= if whole_word { 0 } else { !bit(skipped) };
-                skipped += if whole_word { WORD } else { 1 };
+                let whole_word = skipped.is_multiple_of(BITS_PER_WORD) && counter - skipped >= BITS_PER_WORD;
+                *self.word_mut(skipped) &= if whole_word { 0 } else { !bit_mask(skipped) };
+                skipped += if whole_word { BITS_PER_WORD } else { 1 };
             }
         }
-        if counter + WINDOW >= self.next {
-            *self.word_mut(counter) |= bit(counter);
+        if counter + REPLAY_WINDOW_SIZE >= self.next {
+            *self.word_mut(counter) |= bit_mask(counter);
         }
         self.next = self.next.max(counter + 1);
     }
@@ -70,11 +70,11 @@ impl ReplayWindow {
 }
 
 fn word_index(counter: u64) -> usize {
-    (counter % WINDOW / WORD) as usize
+    (counter % REPLAY_WINDOW_SIZE / BITS_PER_WORD) as usize
 }
 
-fn bit(counter: u64) -> u64 {
-    1 << (counter % WORD)
+fn bit_mask(counter: u64) -> u64 {
+    1 << (counter % BITS_PER_WORD)
 }
 
 #[cfg(test)]
@@ -97,13 +97,13 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1_000))]
 
         #[test]
-        fn window_matches_set_model(counters in counters()) {
+        fn replay_window_behaves_like_a_set_of_counters(counters in counters()) {
             let mut window = ReplayWindow::EMPTY;
             let mut seen = BTreeSet::new();
             for counter in counters {
-                let too_old = seen.last().is_some_and(|last: &u32| u64::from(*last - counter.min(*last)) >= WINDOW);
+                let too_old = seen.last().is_some_and(|last: &u32| u64::from(*last - counter.min(*last)) >= REPLAY_WINDOW_SIZE);
                 prop_assert_eq!(window.has_seen(counter), too_old || seen.contains(&counter), "{}", counter);
-                window.mark(counter);
+                window.mark_seen(counter);
                 prop_assert!(window.has_seen(counter));
                 seen.insert(counter);
                 prop_assert_eq!(window.highest(), seen.last().copied());
@@ -112,19 +112,19 @@ mod tests {
     }
 
     #[test]
-    fn accepts_counters_up_to_1023_behind() {
+    fn replay_window_accepts_counters_up_to_1023_behind() {
         let mut window = ReplayWindow::EMPTY;
-        window.mark(5_000);
+        window.mark_seen(5_000);
         assert!(!window.has_seen(5_000 - 1_023));
         assert!(window.has_seen(5_000 - 1_024));
     }
 
     #[test]
-    fn restored_window_accepts_only_higher_counters() {
+    fn restored_replay_window_accepts_only_higher_counters() {
         let mut window = ReplayWindow::from_highest(7);
         assert!((0..=7).all(|counter| window.has_seen(counter)));
         assert!(!window.has_seen(8));
-        window.mark(9);
+        window.mark_seen(9);
         assert!(!window.has_seen(8) && window.has_seen(7));
         assert!(ReplayWindow::from_highest(u32::MAX).has_seen(u32::MAX));
     }

@@ -21,7 +21,7 @@ pub(super) struct SampleOrigin {
 
 impl World {
     /// Records a sample that `host` takes now.
-    pub fn tag_sample(&mut self, facts: HostFacts, host: &SimHost) -> HostFacts {
+    pub fn assign_sample_id(&mut self, facts: HostFacts, host: &SimHost) -> HostFacts {
         let Some(samples) = &mut self.samples else { return facts };
         let sample_id = u32::try_from(samples.len()).unwrap_or(u32::MAX);
         samples.push(SampleOrigin { taken_at: self.now, host: host.name() });
@@ -32,7 +32,7 @@ impl World {
 impl Fleet {
     /// Starts numbering the samples of all hosts.
     #[must_use]
-    pub fn with_tagged_samples(mut self) -> Self {
+    pub fn with_sample_origin_tracking(mut self) -> Self {
         self.world.samples.get_or_insert_default();
         self
     }
@@ -40,7 +40,7 @@ impl Fleet {
     /// Finds rows that understate their age by more than `transit_time` or show another host's metrics, with the size
     /// of each error.
     #[must_use]
-    pub fn incorrect_rows(&self, transit_time: Duration) -> Vec<String> {
+    pub fn find_row_age_or_origin_errors(&self, transit_time: Duration) -> Vec<String> {
         let Some(samples) = &self.world.samples else { return Vec::new() };
         let mut errors = Vec::new();
         for observer in self.live_hosts() {

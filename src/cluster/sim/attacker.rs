@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::cluster::session::{Keyring, Reject, Session};
+use crate::cluster::session::{Keyring, RejectReason, Session};
 use crate::model::{Aged, Destination, Member, Message, NetworkList, NodeId, Record, SessionId};
 
 use super::byzantine::RelayBehaviour;
@@ -28,7 +28,7 @@ impl Fleet {
     /// Sets the keys of new hosts. The default is an open network.
     #[must_use]
     pub fn keys(mut self, keys: Keyring) -> Self {
-        self.plan.keys = Some(keys);
+        self.new_host_config.keys = Some(keys);
         self
     }
 
@@ -40,14 +40,14 @@ impl Fleet {
     }
 
     /// Starts capturing all datagrams, including those that no machine would receive.
-    pub fn capture(&mut self) -> &mut Self {
-        self.world.captured.get_or_insert_default();
+    pub fn start_packet_capture(&mut self) -> &mut Self {
+        self.world.captured_datagrams.get_or_insert_default();
         self
     }
 
     /// Returns the datagrams captured since the last call.
-    pub fn take_captured(&mut self) -> Vec<Datagram> {
-        self.world.captured.as_mut().map(std::mem::take).unwrap_or_default()
+    pub fn take_captured_datagrams(&mut self) -> Vec<Datagram> {
+        self.world.captured_datagrams.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Injects a datagram that appears to come from `datagram.from`. It is not counted as any host's traffic.
@@ -86,13 +86,13 @@ impl Fleet {
 
     /// Makes this host claim that all others are alive and idle.
     pub fn forge_idle_reports(&mut self, attacker: usize) -> &mut Self {
-        self.hosts[attacker].config.behaviour = RelayBehaviour::ForgesIdleReports;
+        self.hosts[attacker].config.relay_behaviour = RelayBehaviour::ForgesIdleReports;
         self
     }
 
     /// Makes this host accept handovers without forwarding them.
-    pub fn drop_handovers(&mut self, attacker: usize) -> &mut Self {
-        self.hosts[attacker].config.behaviour = RelayBehaviour::DropsRecords;
+    pub fn drop_relayed_records(&mut self, attacker: usize) -> &mut Self {
+        self.hosts[attacker].config.relay_behaviour = RelayBehaviour::DropsRecords;
         self
     }
 
@@ -101,7 +101,7 @@ impl Fleet {
     #[must_use]
     pub fn attacker_session(&mut self) -> Session {
         let id = SessionId::from_entropy(self.world.rng.next_u64());
-        let config = &self.plan;
+        let config = &self.new_host_config;
         Session::new(self.world.now, &config.network, config.keyring(), NetworkList::default(), config.max_datagram, id)
     }
 
@@ -126,9 +126,9 @@ impl Fleet {
 
     /// The number of forged records that a host has counted, and the source of the last one.
     #[must_use]
-    pub fn forgeries(&self, host: usize) -> Option<(u64, IpAddr)> {
-        let rejects = self.hosts[host].daemon.as_ref()?.session().rejects();
-        let forged = rejects.into_iter().find(|reject| reject.reason == Reject::Forged.as_str())?;
+    pub fn forged_record_stats(&self, host: usize) -> Option<(u64, IpAddr)> {
+        let rejects = self.hosts[host].daemon.as_ref()?.session().reject_counts();
+        let forged = rejects.into_iter().find(|reject| reject.reason == RejectReason::Forged.as_str())?;
         Some((forged.count, forged.last_sender?))
     }
 

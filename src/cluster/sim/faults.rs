@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::cluster::gossip::Input;
+use crate::cluster::gossip::NodeInput;
 use crate::cluster::membership::Membership;
 use crate::facts::{Drain, HostFacts};
 use crate::model::{Claim, ClaimAnswer, Label, NetworkList, OptionalFacts, Timestamp};
@@ -13,10 +13,10 @@ use super::host::{PowerState, SimHost};
 use super::world::SimEvent;
 
 /// The time within which a daemon notices a jump of its wall clock.
-const JUMP_DETECTION_DELAY: Duration = Duration::from_secs(1);
+const CLOCK_JUMP_DETECTION_DELAY: Duration = Duration::from_secs(1);
 
 /// The smallest wall clock change that counts as a jump, in seconds.
-const JUMP_MIN_SECONDS: i64 = 10;
+const CLOCK_JUMP_MIN_SECONDS: i64 = 10;
 
 /// The memory of a virtual machine at one moment.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ impl Fleet {
 
     /// SIGTERM: the daemon announces its departure and exits.
     pub fn leave(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].step(&mut self.world, Input::Leave);
+        self.hosts[host].step(&mut self.world, NodeInput::Leave);
         self.hosts[host].kill_daemon();
         self
     }
@@ -66,7 +66,7 @@ impl Fleet {
 
     /// SIGSTOP: datagrams wait in the socket.
     pub fn stop_process(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].stopped = true;
+        self.hosts[host].is_process_stopped = true;
         self
     }
 
@@ -92,7 +92,7 @@ impl Fleet {
         machine.kill_daemon();
         machine.power = PowerState::On;
         machine.daemon = snapshot.daemon.clone();
-        machine.boot_offset = snapshot.clock.as_micros() - self.world.now.as_micros();
+        machine.boot_clock_offset = snapshot.clock.as_micros() - self.world.now.as_micros();
         let rewind_seconds = (clock_before.as_micros() - snapshot.clock.as_micros()) / 1_000_000;
         machine.resume(&mut self.world);
         self.schedule_clock_jump(host, rewind_seconds)
@@ -102,10 +102,10 @@ impl Fleet {
     /// jump. Returns the clone's number.
     pub fn clone_machine(&mut self, host: usize) -> usize {
         let clone_index = self.add_host();
-        let machine = self.copy_into(host, clone_index);
+        let machine = self.copy_host_into(host, clone_index);
         let keys = machine.config.keyring();
         let identity = machine.identity(&keys);
-        self.hosts[clone_index].step(&mut self.world, Input::AddressChanged(identity));
+        self.hosts[clone_index].step(&mut self.world, NodeInput::AddressChanged(identity));
         clone_index
     }
 
@@ -114,7 +114,7 @@ impl Fleet {
     pub fn clone_machine_with_address(&mut self, host: usize) -> usize {
         let clone_index = self.add_host();
         let address = self.hosts[host].address;
-        self.copy_into(host, clone_index);
+        self.copy_host_into(host, clone_index);
         self.set_address(clone_index, address);
         self.hosts[clone_index].resume(&mut self.world);
         clone_index
@@ -128,7 +128,7 @@ impl Fleet {
         other
     }
 
-    fn copy_into(&mut self, host: usize, clone_index: usize) -> &mut SimHost {
+    fn copy_host_into(&mut self, host: usize, clone_index: usize) -> &mut SimHost {
         let machine = self.hosts[host].clone();
         let target = &mut self.hosts[clone_index];
         target.become_copy_of(machine);
@@ -136,12 +136,12 @@ impl Fleet {
     }
 
     /// The machine gets another address (DHCP), and its daemon notices.
-    pub fn move_host(&mut self, host: usize) -> &mut Self {
+    pub fn change_host_address(&mut self, host: usize) -> &mut Self {
         let new_address = SocketAddr::new(address_of(self.hosts.len() + (1 << 16)), self.hosts[host].address.port());
         self.set_address(host, new_address);
         let keys = self.hosts[host].config.keyring();
         let identity = self.hosts[host].identity(&keys);
-        self.hosts[host].step(&mut self.world, Input::AddressChanged(identity));
+        self.hosts[host].step(&mut self.world, NodeInput::AddressChanged(identity));
         self
     }
 
@@ -156,28 +156,28 @@ impl Fleet {
 
     /// Sets the wall clock of a machine; its boot clock goes on.
     pub fn step_wall_clock(&mut self, host: usize, seconds: i64) -> &mut Self {
-        self.hosts[host].wall_offset += seconds;
+        self.hosts[host].wall_clock_offset += seconds;
         self.schedule_clock_jump(host, seconds)
     }
 
     fn schedule_clock_jump(&mut self, host: usize, seconds: i64) -> &mut Self {
-        if seconds.abs() > JUMP_MIN_SECONDS {
-            self.world.schedule(self.world.now.after(JUMP_DETECTION_DELAY), host, SimEvent::ClockJump);
+        if seconds.abs() > CLOCK_JUMP_MIN_SECONDS {
+            self.world.schedule(self.world.now.after(CLOCK_JUMP_DETECTION_DELAY), host, SimEvent::ClockJump);
         }
         self
     }
 
     /// Sets a machine's load, in hundredths.
-    pub fn set_load(&mut self, host: usize, hundredths: u32) -> &mut Self {
-        self.hosts[host].facts.load.load1_hundredths = Some(hundredths);
+    pub fn set_load(&mut self, host: usize, load_hundredths: u32) -> &mut Self {
+        self.hosts[host].facts.load.load1_hundredths = Some(load_hundredths);
         self
     }
 
     /// Starts a job on every host at a random time within `duration`, which sets the load to this value in hundredths.
-    pub fn start_job_everywhere(&mut self, duration: Duration, hundredths: u32) -> &mut Self {
+    pub fn start_job_everywhere(&mut self, duration: Duration, load_hundredths: u32) -> &mut Self {
         for host in 0..self.hosts.len() {
             let start_time = self.world.now.after(self.world.rng.duration_below(duration));
-            self.world.schedule(start_time, host, SimEvent::SetLoad(hundredths));
+            self.world.schedule(start_time, host, SimEvent::SetLoad(load_hundredths));
         }
         self
     }
@@ -215,47 +215,47 @@ impl Fleet {
     }
 
     /// Removes all partitions.
-    pub fn heal(&mut self) -> &mut Self {
+    pub fn heal_network(&mut self) -> &mut Self {
         self.world.network.partitions.iter_mut().for_each(|partition| *partition = 0);
-        self.world.network.blocked.clear();
-        self.world.network.inbound_dropped.clear();
-        self.world.network.firewalled.clear();
-        self.world.network.host_loss.clear();
+        self.world.network.blocked_links.clear();
+        self.world.network.hosts_dropping_inbound.clear();
+        self.world.network.firewalled_hosts.clear();
+        self.world.network.host_loss_percent.clear();
         self
     }
 
     /// Blocks traffic from one host to the other, in that direction only.
-    pub fn block(&mut self, from: usize, to: usize) -> &mut Self {
-        self.world.network.blocked.insert((from, to));
+    pub fn block_one_way(&mut self, from: usize, to: usize) -> &mut Self {
+        self.world.network.blocked_links.insert((from, to));
         self
     }
 
     /// Blocks traffic between these hosts in both directions.
     pub fn cut_link(&mut self, first: usize, second: usize) -> &mut Self {
-        self.block(first, second).block(second, first)
+        self.block_one_way(first, second).block_one_way(second, first)
     }
 
     /// Puts this host behind a stateful firewall, which admits only replies.
     pub fn add_stateful_firewall(&mut self, host: usize) -> &mut Self {
-        self.world.network.firewalled.insert(host);
+        self.world.network.firewalled_hosts.insert(host);
         self
     }
 
     /// Drops all traffic to this host.
     pub fn drop_inbound(&mut self, host: usize) -> &mut Self {
-        self.world.network.inbound_dropped.insert(host);
+        self.world.network.hosts_dropping_inbound.insert(host);
         self
     }
 
     /// Sets the packet loss in percent.
-    pub fn set_loss(&mut self, percent: u32) -> &mut Self {
-        self.world.network.loss = percent;
+    pub fn set_packet_loss(&mut self, percent: u32) -> &mut Self {
+        self.world.network.loss_percent = percent;
         self
     }
 
     /// Sets an additional packet loss, in percent, for traffic to and from this host.
-    pub fn set_host_loss(&mut self, host: usize, percent: u32) -> &mut Self {
-        self.world.network.host_loss.insert(host, percent);
+    pub fn set_host_packet_loss(&mut self, host: usize, percent: u32) -> &mut Self {
+        self.world.network.host_loss_percent.insert(host, percent);
         self
     }
 
@@ -270,7 +270,7 @@ impl Fleet {
     pub fn drain(&mut self, host: usize, reason: Option<&str>) -> &mut Self {
         let facts = &mut self.hosts[host].facts;
         *facts = HostFacts { refuses_work: false, metadata_facts: OptionalFacts::default(), ..facts.clone() };
-        reason.into_iter().for_each(|reason| Drain::new("ada", reason, 0, None).add_to(facts));
+        reason.into_iter().for_each(|reason| Drain::new("ada", reason, 0, None).add_to_facts(facts));
         let facts = facts.clone();
         self.broadcast_facts(host, facts)
     }
@@ -278,7 +278,7 @@ impl Fleet {
     /// Sets the facts that a machine reports and broadcasts them immediately.
     pub fn broadcast_facts(&mut self, host: usize, facts: HostFacts) -> &mut Self {
         self.hosts[host].facts = facts;
-        self.hosts[host].step(&mut self.world, Input::LocalStateChanged);
+        self.hosts[host].step(&mut self.world, NodeInput::LocalStateChanged);
         self
     }
 

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::cluster::gossip::Mechanism;
+use crate::cluster::gossip::ProtocolMechanism;
 use crate::model::Timestamp;
 
 use super::host::{HostConfig, SimHost};
@@ -23,9 +23,9 @@ const BOOT_OFFSET_MAX: Duration = Duration::from_secs(30 * 86_400);
 pub struct Fleet {
     pub(super) world: World,
     pub(super) hosts: Vec<SimHost>,
-    pub(super) plan: HostConfig,
+    pub(super) new_host_config: HostConfig,
     pub(super) seed_count: usize,
-    start_within: Duration,
+    start_time_spread: Duration,
     seed: u64,
 }
 
@@ -36,9 +36,9 @@ impl Fleet {
         Self {
             world: World::new(seed),
             hosts: Vec::new(),
-            plan: HostConfig::new(),
+            new_host_config: HostConfig::new(),
             seed_count: 3,
-            start_within: Duration::from_secs(1),
+            start_time_spread: Duration::from_secs(1),
             seed,
         }
     }
@@ -46,7 +46,7 @@ impl Fleet {
     /// Sets T for new hosts. The default is 20 s.
     #[must_use]
     pub fn interval(mut self, interval: Duration) -> Self {
-        self.plan.interval = interval;
+        self.new_host_config.interval = interval;
         self
     }
 
@@ -59,8 +59,8 @@ impl Fleet {
 
     /// Starts new hosts at random times within `duration`. The default is one second.
     #[must_use]
-    pub fn start_within(mut self, duration: Duration) -> Self {
-        self.start_within = duration;
+    pub fn start_time_spread(mut self, duration: Duration) -> Self {
+        self.start_time_spread = duration;
         self
     }
 
@@ -75,21 +75,21 @@ impl Fleet {
     /// Sets the network name of new hosts.
     #[must_use]
     pub fn network(mut self, name: &str) -> Self {
-        name.clone_into(&mut self.plan.network);
+        name.clone_into(&mut self.new_host_config.network);
         self
     }
 
     /// Disables record signing on new hosts.
     #[must_use]
-    pub fn unsigned(mut self) -> Self {
-        self.plan.signs_records = false;
+    pub fn without_record_signing(mut self) -> Self {
+        self.new_host_config.signs_records = false;
         self
     }
 
     /// Disables this mechanism on new hosts.
     #[must_use]
-    pub fn without(mut self, mechanism: Mechanism) -> Self {
-        self.plan.disabled_mechanism = Some(mechanism);
+    pub fn without_mechanism(mut self, mechanism: ProtocolMechanism) -> Self {
+        self.new_host_config.disabled_mechanism = Some(mechanism);
         self
     }
 
@@ -98,7 +98,7 @@ impl Fleet {
     pub fn hosts(mut self, count: usize) -> Self {
         for _ in 0..count {
             let index = self.add_host();
-            let start_time = self.world.now.after(self.world.rng.duration_below(self.start_within));
+            let start_time = self.world.now.after(self.world.rng.duration_below(self.start_time_spread));
             self.world.schedule(start_time, index, SimEvent::Start);
         }
         self
@@ -107,25 +107,25 @@ impl Fleet {
     /// Adds collectors, as [`Fleet::hosts`] does.
     #[must_use]
     pub fn collectors(mut self, count: usize) -> Self {
-        self.plan.collector = true;
+        self.new_host_config.collector = true;
         self = self.hosts(count);
-        self.plan.collector = false;
+        self.new_host_config.collector = false;
         self
     }
 
     /// Adds hosts of a newer version, which send data that the others do not understand.
     #[must_use]
-    pub fn newer_hosts(mut self, count: usize) -> Self {
-        self.plan.is_newer_version = true;
+    pub fn newer_version_hosts(mut self, count: usize) -> Self {
+        self.new_host_config.is_newer_version = true;
         self = self.hosts(count);
-        self.plan.is_newer_version = false;
+        self.new_host_config.is_newer_version = false;
         self
     }
 
     /// Sets the packet loss in percent.
     #[must_use]
-    pub fn loss(mut self, percent: u32) -> Self {
-        self.world.network.loss = percent;
+    pub fn packet_loss_percent(mut self, percent: u32) -> Self {
+        self.world.network.loss_percent = percent;
         self
     }
 
@@ -138,15 +138,15 @@ impl Fleet {
 
     /// Sets the percentage of duplicated datagrams.
     #[must_use]
-    pub fn duplicates(mut self, percent: u32) -> Self {
-        self.world.network.duplicates = percent;
+    pub fn duplicate_percent(mut self, percent: u32) -> Self {
+        self.world.network.duplicate_percent = percent;
         self
     }
 
     /// Sets the percentage of reordered datagrams.
     #[must_use]
-    pub fn reordering(mut self, percent: u32) -> Self {
-        self.world.network.reordered = percent;
+    pub fn reorder_percent(mut self, percent: u32) -> Self {
+        self.world.network.reorder_percent = percent;
         self
     }
 
@@ -155,9 +155,9 @@ impl Fleet {
         let index = self.hosts.len();
         let address = SocketAddr::new(address_of(index), PORT);
         let boot_offset = self.world.rng.duration_below(BOOT_OFFSET_MAX).as_micros() as i64;
-        let mut plan = self.plan.clone();
-        plan.seeds = (0..self.seed_count).map(|seed| SocketAddr::new(address_of(seed), PORT)).collect();
-        self.hosts.push(SimHost::new(index, address, plan, boot_offset));
+        let mut new_host_config = self.new_host_config.clone();
+        new_host_config.seeds = (0..self.seed_count).map(|seed| SocketAddr::new(address_of(seed), PORT)).collect();
+        self.hosts.push(SimHost::new(index, address, new_host_config, boot_offset));
         self.world.traffic.push(Default::default());
         self.world.neighbours.push(Default::default());
         self.world.network.partitions.push(0);
@@ -168,7 +168,7 @@ impl Fleet {
     /// Advances time by `duration`.
     pub fn run(&mut self, duration: Duration) -> &mut Self {
         let end = self.world.now.after(duration);
-        while let Some((host, event)) = self.world.next_until(end) {
+        while let Some((host, event)) = self.world.next_event_until(end) {
             self.hosts[host].handle_event(&mut self.world, event);
         }
         self.world.now = end;
@@ -177,13 +177,13 @@ impl Fleet {
 
     /// Advances time by this many intervals, using the T that was set last.
     pub fn run_rounds(&mut self, rounds: u32) -> &mut Self {
-        self.run(self.plan.interval * rounds)
+        self.run(self.new_host_config.interval * rounds)
     }
 
     /// T of the hosts that were added last.
     #[must_use]
     pub fn round_length(&self) -> Duration {
-        self.plan.interval
+        self.new_host_config.interval
     }
 
     /// Virtual time since the beginning.

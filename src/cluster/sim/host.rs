@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::cluster::gossip::{HOSTS_MAX, Identity, Input, Mechanism, Settings};
-use crate::cluster::membership::{Action, Content, Membership, Receipt, Source, StartParams, Transmit};
-use crate::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened};
+use crate::cluster::gossip::{HOSTS_MAX, Identity, NodeInput, ProtocolMechanism, Settings};
+use crate::cluster::membership::{
+    IoAction, Membership, ReceiveOutcome, StartParams, Transmission, TransmitContent, TransmitSource,
+};
+use crate::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring};
 use crate::facts::{HostFacts, Load};
 use crate::model::{
     Age, Aged, Body, Claim, ClaimAnswer, Destination, Endpoint, HostName, Label, Message, NetworkList, NodeId, Record,
@@ -21,13 +23,13 @@ use super::world::{SimEvent, World};
 const SOCKET_QUEUE_MAX: usize = 256;
 
 /// The initial Unix time of the wall clocks.
-const WALL_START: i64 = 1_800_000_000;
+const WALL_CLOCK_START_SECONDS: i64 = 1_800_000_000;
 
 /// The extra data of a newer version: a report fact with this number, a metadata fact with the next, and a record of
 /// this kind.
-pub(super) const FUTURE_ID: u32 = 77;
+pub(super) const NEWER_VERSION_EXTENSION_ID: u32 = 77;
 /// Canonical CBOR: an array of one text.
-pub(super) const FUTURE_PAYLOAD: &[u8] = &[0x81, 0x63, b'n', b'e', b'w'];
+pub(super) const NEWER_VERSION_PAYLOAD: &[u8] = &[0x81, 0x63, b'n', b'e', b'w'];
 
 /// A machine's power state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,21 +55,21 @@ pub(super) struct HostConfig {
     /// The cluster keys, or `None` for an open network.
     pub keys: Option<Keyring>,
     pub max_datagram: usize,
-    pub disabled_mechanism: Option<Mechanism>,
+    pub disabled_mechanism: Option<ProtocolMechanism>,
     /// Whether it signs its records.
     pub signs_records: bool,
-    pub behaviour: RelayBehaviour,
+    pub relay_behaviour: RelayBehaviour,
 }
 
 /// The extra data that one newer host has received from another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct FutureData {
+pub(super) struct NewerVersionData {
     /// The version and the unknown fact of its relayed report.
     pub report: Option<(Version, Body)>,
     /// The same for its relayed record of the unknown kind.
     pub unknown: Option<(Version, Body)>,
     /// How many records of the unknown kind came from that host itself.
-    pub direct_count: u32,
+    pub direct_record_count: u32,
 }
 
 /// One machine.
@@ -79,25 +81,25 @@ pub(super) struct SimHost {
     pub daemon: Option<Membership>,
     pub power: PowerState,
     /// Its process is stopped (SIGSTOP): datagrams wait in the socket.
-    pub stopped: bool,
+    pub is_process_stopped: bool,
     /// A SIGHUP arrived while it was stopped or suspended.
-    is_hup_pending: bool,
+    is_sighup_pending: bool,
     pub facts: HostFacts,
     /// Its name, if that is not derived from its number, and its labels.
     pub custom_name: Option<HostName>,
     pub labels: Vec<Label>,
     /// The offsets of this machine's clocks from virtual time.
-    pub boot_offset: i64,
-    pub wall_offset: i64,
+    pub boot_clock_offset: i64,
+    pub wall_clock_offset: i64,
     /// The extra data received from newer hosts, if this is one.
-    pub future_data: BTreeMap<NodeId, FutureData>,
-    socket: VecDeque<(Timestamp, SocketAddr, SocketAddr, Vec<u8>)>,
+    pub newer_version_data: BTreeMap<NodeId, NewerVersionData>,
+    socket_queue: VecDeque<(Timestamp, SocketAddr, SocketAddr, Vec<u8>)>,
     /// The earliest scheduled deadline event.
     scheduled_at: Option<Timestamp>,
 }
 
 impl SimHost {
-    pub fn new(index: usize, address: SocketAddr, config: HostConfig, boot_offset: i64) -> Self {
+    pub fn new(index: usize, address: SocketAddr, config: HostConfig, boot_clock_offset: i64) -> Self {
         let mut facts = HostFacts {
             load: Load { load1_hundredths: Some(50), memory_available_mib: Some(12_000) },
             cores: Some(8),
@@ -106,8 +108,8 @@ impl SimHost {
             ..HostFacts::default()
         };
         if config.is_newer_version {
-            facts.report_facts.put(FUTURE_ID, FUTURE_PAYLOAD);
-            facts.metadata_facts.put(FUTURE_ID + 1, FUTURE_PAYLOAD);
+            facts.report_facts.put(NEWER_VERSION_EXTENSION_ID, NEWER_VERSION_PAYLOAD);
+            facts.metadata_facts.put(NEWER_VERSION_EXTENSION_ID + 1, NEWER_VERSION_PAYLOAD);
         }
         Self {
             index,
@@ -115,38 +117,43 @@ impl SimHost {
             config,
             daemon: None,
             power: PowerState::On,
-            stopped: false,
-            is_hup_pending: false,
+            is_process_stopped: false,
+            is_sighup_pending: false,
             facts,
             custom_name: None,
             labels: Vec::new(),
-            boot_offset,
-            wall_offset: 0,
-            future_data: BTreeMap::new(),
-            socket: VecDeque::new(),
+            boot_clock_offset,
+            wall_clock_offset: 0,
+            newer_version_data: BTreeMap::new(),
+            socket_queue: VecDeque::new(),
             scheduled_at: None,
         }
     }
 
     /// Copies the memory, settings and clocks of another machine, keeping the number and address.
     pub fn become_copy_of(&mut self, machine: Self) {
-        *self =
-            Self { index: self.index, address: self.address, socket: VecDeque::new(), scheduled_at: None, ..machine };
+        *self = Self {
+            index: self.index,
+            address: self.address,
+            socket_queue: VecDeque::new(),
+            scheduled_at: None,
+            ..machine
+        };
     }
 
     /// Whether its daemon is running and able to send.
     pub fn is_up(&self) -> bool {
-        self.daemon.is_some() && self.power == PowerState::On && !self.stopped
+        self.daemon.is_some() && self.power == PowerState::On && !self.is_process_stopped
     }
 
     /// This machine's clock.
     pub fn clock(&self, now: Timestamp) -> Timestamp {
-        Timestamp::from_micros(now.as_micros() + self.boot_offset)
+        Timestamp::from_micros(now.as_micros() + self.boot_clock_offset)
     }
 
     /// This machine's wall clock as Unix time.
     pub fn wall_seconds(&self, now: Timestamp) -> u64 {
-        u64::try_from(WALL_START + now.as_micros() / 1_000_000 + self.wall_offset).unwrap_or(0)
+        u64::try_from(WALL_CLOCK_START_SECONDS + now.as_micros() / 1_000_000 + self.wall_clock_offset).unwrap_or(0)
     }
 
     /// The host name.
@@ -177,24 +184,24 @@ impl SimHost {
             allowed_networks: self.config.allowed_networks.clone(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: self.config.disabled_mechanism,
-            max_datagram: self.config.max_datagram,
+            max_datagram_bytes: self.config.max_datagram,
         };
         let identity = self.identity(&keys);
         let start_params =
             StartParams { keys: session, wall_seconds: self.wall_seconds(world.now), seed: world.rng.next_u64() };
         self.power = PowerState::On;
-        self.stopped = false;
+        self.is_process_stopped = false;
         self.daemon = Some(Membership::new(now, settings, identity, &self.config.network, keys, start_params));
         let seeds = self.config.seeds.iter().copied().filter(|seed| *seed != self.address).collect();
-        self.step(world, Input::Seeds(seeds));
-        self.step(world, Input::Tick);
+        self.step(world, NodeInput::Seeds(seeds));
+        self.step(world, NodeInput::Tick);
     }
 
     /// The process is gone.
     pub fn kill_daemon(&mut self) {
         self.daemon = None;
-        self.socket.clear();
-        self.stopped = false;
+        self.socket_queue.clear();
+        self.is_process_stopped = false;
     }
 
     /// Handles an event.
@@ -203,7 +210,7 @@ impl SimHost {
             SimEvent::Arrival { from, to, bytes } => self.handle_arrival(world, from, to, bytes),
             SimEvent::PortUnreachable { address } => {
                 if self.is_up() {
-                    self.step(world, Input::PortUnreachable { address });
+                    self.step(world, NodeInput::PortUnreachable { address });
                 }
             }
             SimEvent::Deadline => self.handle_deadline(world),
@@ -215,7 +222,7 @@ impl SimHost {
             SimEvent::ClockJump => {
                 if self.is_up() {
                     let wall_seconds = self.wall_seconds(world.now);
-                    self.step(world, Input::ClockJumped { wall_seconds });
+                    self.step(world, NodeInput::ClockJumped { wall_seconds });
                 }
             }
             SimEvent::SetLoad(hundredths) => self.facts.load.load1_hundredths = Some(hundredths),
@@ -226,7 +233,7 @@ impl SimHost {
     pub fn claim(&mut self, world: &mut World, to: NodeId, claim: Claim) -> Option<ClaimAnswer> {
         let now = self.clock(world.now);
         let answer = self.daemon.as_mut()?.claim(now, to, claim);
-        self.step(world, Input::Tick);
+        self.step(world, NodeInput::Tick);
         answer
     }
 
@@ -239,7 +246,7 @@ impl SimHost {
         }
         let now = self.clock(world.now);
         if self.daemon.as_ref().is_some_and(|daemon| daemon.deadline() <= now) {
-            self.step(world, Input::Tick);
+            self.step(world, NodeInput::Tick);
         } else {
             self.schedule(world);
         }
@@ -255,44 +262,44 @@ impl SimHost {
         let traffic = &mut world.traffic[self.index];
         traffic.received += 1;
         traffic.received_bytes += bytes.len() as u64 + super::network::FRAMING_BYTES;
-        if !self.stopped {
+        if !self.is_process_stopped {
             self.deliver(world, from, to, &bytes, Duration::ZERO);
-        } else if self.socket.len() < SOCKET_QUEUE_MAX {
-            self.socket.push_back((world.now, from, to, bytes));
+        } else if self.socket_queue.len() < SOCKET_QUEUE_MAX {
+            self.socket_queue.push_back((world.now, from, to, bytes));
         }
     }
 
     /// Resumes the process, which drains its socket before it checks its timers.
     pub fn resume(&mut self, world: &mut World) {
-        self.stopped = false;
-        if self.is_hup_pending {
+        self.is_process_stopped = false;
+        if self.is_sighup_pending {
             self.reload(world);
         }
-        for (arrived_at, from, to, bytes) in std::mem::take(&mut self.socket) {
+        for (arrived_at, from, to, bytes) in std::mem::take(&mut self.socket_queue) {
             self.deliver(world, from, to, &bytes, world.now.since(arrived_at));
         }
         if self.is_up() {
-            self.step(world, Input::Tick);
+            self.step(world, NodeInput::Tick);
         }
     }
 
     fn deliver(&mut self, world: &mut World, from: SocketAddr, to: SocketAddr, bytes: &[u8], queue_delay: Duration) {
         let now = self.clock(world.now);
         if self.config.is_newer_version {
-            self.record_future_data(now, from, bytes);
+            self.record_newer_version_data(now, from, bytes);
         }
         let Some(daemon) = &mut self.daemon else { return };
-        if let Receipt::Rejected(reason) = daemon.receive(now, from, Some(to.ip()), queue_delay, bytes) {
+        if let ReceiveOutcome::Rejected(reason) = daemon.receive(now, from, Some(to.ip()), queue_delay, bytes) {
             *world.rejects.entry(reason).or_default() += 1;
         }
         self.run_actions(world);
     }
 
     /// Delivers an input to its daemon.
-    pub fn step(&mut self, world: &mut World, input: Input) {
+    pub fn step(&mut self, world: &mut World, input: NodeInput) {
         let now = self.clock(world.now);
         if let Some(daemon) = &mut self.daemon {
-            daemon.step(now, input);
+            daemon.handle_input(now, input);
         }
         self.run_actions(world);
     }
@@ -305,8 +312,8 @@ impl SimHost {
 
     /// SIGHUP: reloads keys, allowed addresses and labels as soon as the process runs.
     pub fn reload(&mut self, world: &mut World) {
-        self.is_hup_pending = !self.is_up();
-        if self.is_hup_pending {
+        self.is_sighup_pending = !self.is_up();
+        if self.is_sighup_pending {
             return;
         }
         let now = self.clock(world.now);
@@ -322,45 +329,45 @@ impl SimHost {
     fn run_actions(&mut self, world: &mut World) {
         let now = self.clock(world.now);
         let rewrite = match &self.config {
-            HostConfig { is_newer_version: true, .. } => add_future_data,
-            HostConfig { behaviour, .. } => behaviour.rewriter(),
+            HostConfig { is_newer_version: true, .. } => add_newer_version_data,
+            HostConfig { relay_behaviour, .. } => relay_behaviour.rewriter(),
         };
         while let Some(action) = self.daemon.as_mut().and_then(|daemon| daemon.poll_with_rewrite(now, rewrite)) {
             match action {
-                Action::Transmit(transmit) => self.send(world, transmit),
-                Action::Backfill(..) => {}
-                Action::Measure => {
-                    let facts = world.tag_sample(self.facts.clone(), self);
+                IoAction::Transmission(transmit) => self.send(world, transmit),
+                IoAction::Backfill(..) => {}
+                IoAction::Measure => {
+                    let facts = world.assign_sample_id(self.facts.clone(), self);
                     if let Some(daemon) = &mut self.daemon {
                         daemon.observe_gpus(now, &facts);
                         daemon.publish(now, &facts);
                     }
                 }
-                Action::GenerateSession => {
+                IoAction::GenerateSession => {
                     let keys = world.generate_keys(self.config.signs_records);
                     if let Some(daemon) = &mut self.daemon {
                         daemon.start_session(now, keys);
                     }
                 }
-                Action::Event(event) => world.events.push((world.now, self.index, event)),
+                IoAction::Event(event) => world.events.push((world.now, self.index, event)),
             }
         }
         self.schedule(world);
     }
 
-    fn send(&self, world: &mut World, transmit: Transmit) {
-        let Transmit { source: source_kind, to, datagrams, content } = transmit;
+    fn send(&self, world: &mut World, transmit: Transmission) {
+        let Transmission { source: source_kind, to, datagrams, content } = transmit;
         let kind = match &content {
-            Content::Message(message) => {
+            TransmitContent::Message(message) => {
                 let local_id = self.daemon.as_ref().map(|daemon| daemon.node().id());
                 record_suspicions(world, self.index, local_id, message);
-                kind_of(message)
+                message_kind_name(message)
             }
-            Content::Hello => "hello",
-            Content::Welcome => "welcome",
-            Content::Notice => "notice",
+            TransmitContent::Hello => "hello",
+            TransmitContent::Welcome => "welcome",
+            TransmitContent::Notice => "notice",
         };
-        let from = source_address(self.address, matches!(source_kind, Source::Reply(_)));
+        let from = source_address(self.address, matches!(source_kind, TransmitSource::Reply(_)));
         for bytes in datagrams {
             world.send(self.index, kind, from, to, bytes);
         }
@@ -368,7 +375,7 @@ impl SimHost {
 
     fn schedule(&mut self, world: &mut World) {
         let Some(daemon) = &self.daemon else { return };
-        let deadline = Timestamp::from_micros(daemon.deadline().as_micros().saturating_sub(self.boot_offset));
+        let deadline = Timestamp::from_micros(daemon.deadline().as_micros().saturating_sub(self.boot_clock_offset));
         let deadline = deadline.max(world.now);
         if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
             self.scheduled_at = Some(deadline);
@@ -377,27 +384,27 @@ impl SimHost {
     }
 
     /// Decodes the extra data as a newer version would. Only relayed records count.
-    fn record_future_data(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
+    fn record_newer_version_data(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
         // Use a copy of the session state, because a datagram can be decrypted only once.
         let Some(mut session) = self.daemon.as_ref().map(|daemon| daemon.session().clone()) else { return };
-        let Ok(Opened::Message { sender, message }) = session.open(now, from, bytes) else { return };
+        let Ok(DecryptedDatagram::Message { sender, message }) = session.open(now, from, bytes) else { return };
         for Aged { value, .. } in message.records() {
             if sender.member == Some(value.id()) {
                 if matches!(value, Record::Unknown(_)) {
-                    self.future_data.entry(value.id()).or_default().direct_count += 1;
+                    self.newer_version_data.entry(value.id()).or_default().direct_record_count += 1;
                 }
                 continue;
             }
             match value {
                 Record::Report(report) => {
                     let (facts, _) = HostFacts::decode(Some(&report.quick), &Body::default());
-                    if let Some(bytes) = facts.report_facts.get(FUTURE_ID) {
-                        self.future_data.entry(report.id).or_default().report =
+                    if let Some(bytes) = facts.report_facts.get(NEWER_VERSION_EXTENSION_ID) {
+                        self.newer_version_data.entry(report.id).or_default().report =
                             Some((report.version, Body(bytes.into())));
                     }
                 }
-                Record::Unknown(unknown) if unknown.kind == FUTURE_ID => {
-                    self.future_data.entry(unknown.id).or_default().unknown =
+                Record::Unknown(unknown) if unknown.kind == NEWER_VERSION_EXTENSION_ID => {
+                    self.newer_version_data.entry(unknown.id).or_default().unknown =
                         Some((unknown.version, unknown.body.clone()));
                 }
                 Record::Unknown(_) | Record::Card(_) | Record::Departure(_) | Record::Suspicion(_) => {}
@@ -412,7 +419,7 @@ pub(super) fn source_address(address: SocketAddr, is_reply: bool) -> SocketAddr 
 }
 
 /// The name under which a message is counted.
-fn kind_of(message: &Message) -> &'static str {
+fn message_kind_name(message: &Message) -> &'static str {
     match message {
         Message::Handover { urgency: crate::model::Urgency::Routine, .. } => "handover",
         Message::Handover { urgency: crate::model::Urgency::Urgent, .. } => "urgent handover",
@@ -450,14 +457,18 @@ fn record_suspicions(world: &mut World, host: usize, local_id: Option<NodeId>, m
 }
 
 /// Adds a newer version's extra data to its reports.
-fn add_future_data(local_id: NodeId, mut message: Message) -> Message {
+fn add_newer_version_data(local_id: NodeId, mut message: Message) -> Message {
     let Some(records) = message.records_mut() else { return message };
     let reports =
         records.iter().filter(|record| record.value.id() == local_id && matches!(record.value, Record::Report(_)));
     let unknown = |report: &Aged<Record>| {
-        let body = Body(FUTURE_PAYLOAD.into());
-        let value =
-            Record::Unknown(UnknownRecord { kind: FUTURE_ID, id: local_id, version: report.value.version(), body });
+        let body = Body(NEWER_VERSION_PAYLOAD.into());
+        let value = Record::Unknown(UnknownRecord {
+            kind: NEWER_VERSION_EXTENSION_ID,
+            id: local_id,
+            version: report.value.version(),
+            body,
+        });
         Aged { age: report.age, value }
     };
     let extra_records: Vec<Aged<Record>> = reports.map(unknown).collect();
@@ -478,11 +489,11 @@ impl HostConfig {
             max_datagram: DATAGRAM_DEFAULT,
             disabled_mechanism: None,
             signs_records: true,
-            behaviour: RelayBehaviour::Honest,
+            relay_behaviour: RelayBehaviour::Honest,
         }
     }
 
     pub fn keyring(&self) -> Keyring {
-        self.keys.clone().unwrap_or_else(|| Keyring::open(&self.network))
+        self.keys.clone().unwrap_or_else(|| Keyring::for_open_network(&self.network))
     }
 }

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::cluster::gossip::Input;
-use crate::cluster::session::{Keyring, Opened, Session};
+use crate::cluster::gossip::NodeInput;
+use crate::cluster::session::{DecryptedDatagram, Keyring, Session};
 use crate::facts::{HostFacts, Load};
 use crate::model::{
     Age, Aged, Destination, Endpoint, HostMetadata, Member, Message, NodeId, Record, Report, Sender, SessionId,
@@ -23,7 +23,7 @@ use crate::model::{
 
 use super::fleet::{Fleet, PORT, address_of};
 use super::host::source_address;
-use super::measure::Survey;
+use super::measure::HostTableSurvey;
 use super::neighbours::NeighbourTable;
 use super::network::{HostTraffic, Network};
 use super::world::{SimEvent, World};
@@ -31,7 +31,7 @@ use super::world::{SimEvent, World};
 /// The relay's batching delay, and the heartbeat period at T >= 2.4 s, as in `gossip`.
 const BATCH_DELAY_DIVISOR: u32 = 4;
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(2_400);
-const WATCHERS: usize = 3;
+const WATCHERS_PER_HOST: usize = 3;
 
 /// Metadata records per message when the complete hosts are initialised.
 const RECORDS_PER_MESSAGE: usize = 100;
@@ -51,20 +51,20 @@ struct RingIndex {
     prefix_bits: u8,
     /// The host numbers of each group that has a complete host.
     groups: Vec<Group>,
-    group_of: BTreeMap<usize, usize>,
+    group_index_by_host: BTreeMap<usize, usize>,
     ids: Vec<NodeId>,
-    number_of: BTreeMap<NodeId, usize>,
+    host_number_by_id: BTreeMap<NodeId, usize>,
     /// The reports of complete hosts, as their relays received them.
     received_reports: BTreeMap<NodeId, (Report, Timestamp)>,
     /// The generators, in order of host number.
     generated_reports: Vec<(Report, Timestamp)>,
-    complete_count: usize,
+    fully_simulated_count: usize,
 }
 
 #[derive(Debug, Default)]
 struct Group {
     members: Vec<usize>,
-    complete_hosts: Vec<usize>,
+    fully_simulated_hosts: Vec<usize>,
 }
 
 #[derive(Debug)]
@@ -77,37 +77,44 @@ struct TrafficGenerator {
     next_report_at: Timestamp,
     next_bundle_at: Option<Timestamp>,
     queue: Vec<NodeId>,
-    complete_watchers: Vec<NodeId>,
+    fully_simulated_watchers: Vec<NodeId>,
     next_heartbeat_at: Timestamp,
     /// The earliest scheduled deadline event.
     scheduled_at: Option<Timestamp>,
 }
 
 impl HybridFleet {
-    /// Creates `complete_count` converged complete hosts and `generator_count` generators. `prefix_bits` is the group
+    /// Creates `fully_simulated_count` converged complete hosts and `generator_count` generators. `prefix_bits` is the group
     /// prefix length.
     #[must_use]
-    pub fn new(seed: u64, complete_count: usize, generator_count: usize, interval: Duration, prefix_bits: u8) -> Self {
-        let mut fleet = Fleet::new(seed).interval(interval).hosts(complete_count);
+    pub fn new(
+        seed: u64,
+        fully_simulated_count: usize,
+        generator_count: usize,
+        interval: Duration,
+        prefix_bits: u8,
+    ) -> Self {
+        let mut fleet = Fleet::new(seed).interval(interval).hosts(fully_simulated_count);
         fleet.run(Duration::from_secs(15));
-        let ids: Vec<NodeId> =
-            (0..complete_count + generator_count).map(|number| NodeId::derive(address_of(number), PORT, 0)).collect();
+        let ids: Vec<NodeId> = (0..fully_simulated_count + generator_count)
+            .map(|number| NodeId::derive(address_of(number), PORT, 0))
+            .collect();
         let mut ring = RingIndex {
             interval,
             prefix_bits,
             groups: Vec::new(),
-            group_of: BTreeMap::new(),
+            group_index_by_host: BTreeMap::new(),
             received_reports: BTreeMap::new(),
             generated_reports: Vec::new(),
-            complete_count,
-            number_of: ids.iter().enumerate().map(|(number, id)| (*id, number)).collect(),
+            fully_simulated_count,
+            host_number_by_id: ids.iter().enumerate().map(|(number, id)| (*id, number)).collect(),
             ids,
         };
         ring.form_groups();
         let mut hybrid = Self { fleet, generators: Vec::with_capacity(generator_count), ring };
-        let members: Vec<Member> = (0..complete_count).filter_map(|host| hybrid.fleet.member(host)).collect();
+        let members: Vec<Member> = (0..fully_simulated_count).filter_map(|host| hybrid.fleet.member(host)).collect();
         let mut metadata_records = Vec::with_capacity(generator_count);
-        for number in complete_count..complete_count + generator_count {
+        for number in fully_simulated_count..fully_simulated_count + generator_count {
             let metadata = hybrid.add_generator(number, &members);
             metadata_records.push(metadata);
         }
@@ -119,7 +126,7 @@ impl HybridFleet {
         let world = &mut self.fleet.world;
         let address = SocketAddr::new(address_of(number), PORT);
         let id = SessionId::from_entropy(world.rng.next_u64());
-        let keys = Keyring::open("peermon");
+        let keys = Keyring::for_open_network("peermon");
         let key_ids = keys.key_ids();
         let mut session = Session::new(world.now, "peermon", keys, Default::default(), 1_200, id);
         members.iter().for_each(|member| session.add_member(world.now, member.clone()));
@@ -140,7 +147,7 @@ impl HybridFleet {
             next_report_at,
             next_bundle_at: None,
             queue: Vec::new(),
-            complete_watchers: self.ring.complete_watchers(number),
+            fully_simulated_watchers: self.ring.fully_simulated_watchers(number),
             next_heartbeat_at: next_report_at,
             scheduled_at: Some(next_report_at),
         };
@@ -172,7 +179,7 @@ impl HybridFleet {
         let Some(first) = metadata_records.first() else { return };
         let sender = Sender { address: first.endpoint.socket(), session: first.session, member: None };
         let now = self.fleet.world.now;
-        for host in 0..self.ring.complete_count {
+        for host in 0..self.ring.fully_simulated_count {
             for batch in metadata_records.chunks(RECORDS_PER_MESSAGE) {
                 let mut records = Vec::with_capacity(2 * batch.len());
                 for metadata in batch {
@@ -181,11 +188,11 @@ impl HybridFleet {
                     records.push(Aged::new(now, now, Record::Report(report(metadata.id, version))));
                 }
                 let input =
-                    Input::Received { sender, queue_delay: Duration::ZERO, message: Message::Found { records } };
+                    NodeInput::Received { sender, queue_delay: Duration::ZERO, message: Message::Found { records } };
                 self.fleet.hosts[host].step(&mut self.fleet.world, input);
                 for metadata in batch {
                     let (address, session) = (metadata.endpoint.socket(), metadata.session);
-                    self.fleet.hosts[host].step(&mut self.fleet.world, Input::WelcomeReceived { address, session });
+                    self.fleet.hosts[host].step(&mut self.fleet.world, NodeInput::WelcomeReceived { address, session });
                 }
             }
         }
@@ -194,8 +201,8 @@ impl HybridFleet {
     /// Advances time by `duration`.
     pub fn run(&mut self, duration: Duration) {
         let end = self.fleet.world.now.after(duration);
-        while let Some((host, event)) = self.fleet.world.next_until(end) {
-            match host.checked_sub(self.ring.complete_count) {
+        while let Some((host, event)) = self.fleet.world.next_event_until(end) {
+            match host.checked_sub(self.ring.fully_simulated_count) {
                 None => self.fleet.hosts[host].handle_event(&mut self.fleet.world, event),
                 Some(index) => self.handle_event(index, event),
             }
@@ -204,7 +211,7 @@ impl HybridFleet {
     }
 
     /// Samples the ages, in T, of all entries in the tables of the complete hosts.
-    pub fn sample_ages(&self, survey: &mut Survey) {
+    pub fn sample_ages(&self, survey: &mut HostTableSurvey) {
         let live_ids = self.ring.ids.iter().copied().map(|id| (id, false)).collect();
         survey.sample_pairs(&self.fleet, self.ring.interval, &live_ids, self.fleet.live_hosts());
     }
@@ -212,7 +219,7 @@ impl HybridFleet {
     /// The total traffic of the complete hosts.
     #[must_use]
     pub fn traffic(&self) -> HostTraffic {
-        (0..self.ring.complete_count)
+        (0..self.ring.fully_simulated_count)
             .map(|host| self.fleet.traffic(host))
             .fold(HostTraffic::default(), |sum, traffic| sum.plus(&traffic))
     }
@@ -238,9 +245,11 @@ impl HybridFleet {
             SimEvent::Arrival { from, to, bytes } => {
                 let generator = &mut generators[index];
                 match generator.session.open(world.now, from, &bytes) {
-                    Ok(Opened::Message { sender, message }) => generator.receive(world, ring, &sender, message),
-                    Ok(Opened::Hello { reply }) => world.send(generator.number, "welcome", to, from, reply),
-                    Ok(Opened::Welcome { .. }) | Err(_) => {}
+                    Ok(DecryptedDatagram::Message { sender, message }) => {
+                        generator.receive(world, ring, &sender, message)
+                    }
+                    Ok(DecryptedDatagram::Hello { reply }) => world.send(generator.number, "welcome", to, from, reply),
+                    Ok(DecryptedDatagram::Welcome { .. }) | Err(_) => {}
                 }
             }
             SimEvent::Deadline => {
@@ -266,13 +275,13 @@ fn publish_report(generators: &mut [TrafficGenerator], index: usize, world: &mut
     let id = latest.id;
     let record = Aged { age: Age::default(), value: Record::Report(latest.clone()) };
     generators[index].next_report_at = world.now.after(world.rng.jitter(ring.interval, 5));
-    let local_group = ring.group_of.get(&number).copied();
+    let local_group = ring.group_index_by_host.get(&number).copied();
     for group in 0..ring.groups.len() {
         let relay = match local_group == Some(group) {
             true => number,
             false => generators[index].relays[group],
         };
-        match relay.checked_sub(ring.complete_count) {
+        match relay.checked_sub(ring.fully_simulated_count) {
             Some(relay) => generators[relay].enqueue(world, ring, id),
             None => {
                 let message = Message::Handover {
@@ -303,15 +312,17 @@ impl TrafficGenerator {
             ids.sort_unstable();
             ids.dedup();
             let records: Vec<Aged<Record>> = ids.iter().filter_map(|id| ring.latest_report(world.now, *id)).collect();
-            let complete_hosts =
-                ring.group_of.get(&self.number).map(|group| ring.groups[*group].complete_hosts.clone());
-            for host in complete_hosts.unwrap_or_default() {
+            let fully_simulated_hosts = ring
+                .group_index_by_host
+                .get(&self.number)
+                .map(|group| ring.groups[*group].fully_simulated_hosts.clone());
+            for host in fully_simulated_hosts.unwrap_or_default() {
                 self.send(world, Destination::Member(ring.ids[host]), &Message::Bundle { records: records.clone() });
             }
         }
-        if self.next_heartbeat_at <= world.now && !self.complete_watchers.is_empty() {
+        if self.next_heartbeat_at <= world.now && !self.fully_simulated_watchers.is_empty() {
             self.next_heartbeat_at = world.now.after(HEARTBEAT_PERIOD);
-            for watcher in self.complete_watchers.clone() {
+            for watcher in self.fully_simulated_watchers.clone() {
                 self.send(world, Destination::Member(watcher), &Message::Heartbeat);
             }
         }
@@ -319,7 +330,7 @@ impl TrafficGenerator {
     }
 
     fn schedule(&mut self, world: &mut World) {
-        let heartbeat = (!self.complete_watchers.is_empty()).then_some(self.next_heartbeat_at);
+        let heartbeat = (!self.fully_simulated_watchers.is_empty()).then_some(self.next_heartbeat_at);
         let deadline = [self.next_bundle_at, heartbeat].into_iter().flatten().fold(self.next_report_at, Timestamp::min);
         let deadline = deadline.max(world.now);
         if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
@@ -393,18 +404,18 @@ impl RingIndex {
         for (number, id) in self.ids.iter().enumerate() {
             let group = by_prefix.entry(id.as_u64() >> (48 - self.prefix_bits)).or_default();
             group.members.push(number);
-            if number < self.complete_count {
-                group.complete_hosts.push(number);
+            if number < self.fully_simulated_count {
+                group.fully_simulated_hosts.push(number);
             }
         }
-        self.groups = by_prefix.into_values().filter(|group| !group.complete_hosts.is_empty()).collect();
+        self.groups = by_prefix.into_values().filter(|group| !group.fully_simulated_hosts.is_empty()).collect();
         for (index, group) in self.groups.iter().enumerate() {
-            self.group_of.extend(group.members.iter().map(|member| (*member, index)));
+            self.group_index_by_host.extend(group.members.iter().map(|member| (*member, index)));
         }
     }
 
     /// The complete hosts among the next three on the ring.
-    fn complete_watchers(&self, number: usize) -> Vec<NodeId> {
+    fn fully_simulated_watchers(&self, number: usize) -> Vec<NodeId> {
         let distance = |id: NodeId| id.as_u64().wrapping_sub(self.ids[number].as_u64()) & ((1 << 48) - 1);
         let mut nearest: Vec<(u64, usize)> = self
             .ids
@@ -413,11 +424,11 @@ impl RingIndex {
             .filter(|(other, _)| *other != number)
             .map(|(other, id)| (distance(*id), other))
             .collect();
-        nearest.select_nth_unstable(WATCHERS);
-        nearest.truncate(WATCHERS);
+        nearest.select_nth_unstable(WATCHERS_PER_HOST);
+        nearest.truncate(WATCHERS_PER_HOST);
         nearest
             .into_iter()
-            .filter(|(_, other)| *other < self.complete_count)
+            .filter(|(_, other)| *other < self.fully_simulated_count)
             .map(|(_, other)| self.ids[other])
             .collect()
     }
@@ -425,7 +436,9 @@ impl RingIndex {
     fn latest_report(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
         let (report, created_at) = match self.received_reports.get(&id) {
             Some(received) => received,
-            None => self.generated_reports.get(self.number_of.get(&id)?.checked_sub(self.complete_count)?)?,
+            None => {
+                self.generated_reports.get(self.host_number_by_id.get(&id)?.checked_sub(self.fully_simulated_count)?)?
+            }
         };
         Some(Aged::new(now, *created_at, Record::Report(report.clone())))
     }

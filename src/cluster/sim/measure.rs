@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::gossip::{Event, MembershipSummary};
-use crate::cluster::session::Reject;
+use crate::cluster::session::RejectReason;
 use crate::facts;
 use crate::model::{Age, Body, HostState, HostView, NodeId, Row, Timestamp, Version};
 
 use super::fleet::Fleet;
-use super::neighbours::Lookups;
+use super::neighbours::ArpLookupCounts;
 use super::network::HostTraffic;
 
 /// Ages are counted in hundredths of T up to this limit. Older ones are clamped.
-const AGES_MAX: usize = 2_000;
+const AGE_HISTOGRAM_BUCKET_MAX: usize = 2_000;
 
 /// The results of sampling host tables. Each sample is a pair of live hosts: an observer and its subject.
 #[derive(Clone, Debug)]
-pub struct Survey {
+pub struct HostTableSurvey {
     /// The number of pairs sampled.
     pub samples: u64,
     /// Pairs in which a live host other than a collector was not available.
@@ -46,7 +46,7 @@ impl AvailabilityCache {
                 *is_available
             }
             _ => {
-                let is_available = facts::view(row, row.measured).is_available();
+                let is_available = facts::host_view_from_row(row, row.measured).is_available();
                 self.0.insert(row.card.id, (row.quick.clone(), row.card.slow.clone(), is_available));
                 is_available
             }
@@ -54,27 +54,27 @@ impl AvailabilityCache {
     }
 }
 
-impl Default for Survey {
+impl Default for HostTableSurvey {
     fn default() -> Self {
-        Self { samples: 0, missing: 0, dead: 0, age_histogram: vec![0; AGES_MAX + 1] }
+        Self { samples: 0, missing: 0, dead: 0, age_histogram: vec![0; AGE_HISTOGRAM_BUCKET_MAX + 1] }
     }
 }
 
-impl Survey {
+impl HostTableSurvey {
     /// Samples every pair of the fleet's live hosts. Ages are counted in units of `interval`.
     pub fn sample(&mut self, fleet: &Fleet, interval: Duration) {
-        self.sample_from(fleet, interval, usize::MAX);
+        self.sample_from_observers(fleet, interval, usize::MAX);
     }
 
     /// Samples the tables of at most about `max_observers` hosts.
-    pub(super) fn sample_from(&mut self, fleet: &Fleet, interval: Duration, max_observers: usize) {
+    pub(super) fn sample_from_observers(&mut self, fleet: &Fleet, interval: Duration, max_observers: usize) {
         let live_hosts: BTreeMap<NodeId, bool> =
             fleet.live_hosts().map(|host| (fleet.id(host), fleet.is_collector(host))).collect();
         let step = (live_hosts.len() / max_observers).max(1);
         self.sample_pairs(fleet, interval, &live_hosts, fleet.live_hosts().step_by(step));
     }
 
-    /// Like [`Survey::sample`], for these hosts. The flag marks a collector.
+    /// Like [`HostTableSurvey::sample`], for these hosts. The flag marks a collector.
     pub(super) fn sample_pairs(
         &mut self,
         fleet: &Fleet,
@@ -93,7 +93,7 @@ impl Survey {
                 let Some(collector) = live_hosts.get(&id).filter(|_| id != local_id) else { continue };
                 listed_count += 1;
                 let age = (f64::from(Age::between(now, row.measured).as_hundredths()) / unit).ceil() as usize;
-                self.age_histogram[age.min(AGES_MAX)] += 1;
+                self.age_histogram[age.min(AGE_HISTOGRAM_BUCKET_MAX)] += 1;
                 self.missing += u64::from(!availability.is_available(&row) && !collector);
                 self.dead += u64::from(matches!(row.state, HostState::Dead | HostState::Left));
             }
@@ -107,7 +107,7 @@ impl Survey {
     pub(super) fn record(&mut self, age: Option<f64>) {
         self.samples += 1;
         match age {
-            Some(age) => self.age_histogram[((age * 100.0).ceil() as usize).min(AGES_MAX)] += 1,
+            Some(age) => self.age_histogram[((age * 100.0).ceil() as usize).min(AGE_HISTOGRAM_BUCKET_MAX)] += 1,
             None => self.missing += 1,
         }
     }
@@ -115,7 +115,7 @@ impl Survey {
     /// The distribution of ages up to the oldest, in buckets of this many hundredths of T.
     #[must_use]
     pub fn age_distribution(&self, bucket_width: usize) -> Vec<f64> {
-        let total = self.total_aged().max(1) as f64;
+        let total = self.age_sample_count().max(1) as f64;
         let mut age_distribution: Vec<f64> = self
             .age_histogram
             .chunks(bucket_width.max(1))
@@ -130,22 +130,22 @@ impl Survey {
     #[must_use]
     pub fn mean_age(&self) -> f64 {
         let sum: u64 = self.age_histogram.iter().enumerate().map(|(age, count)| age as u64 * count).sum();
-        sum as f64 / self.total_aged().max(1) as f64 / 100.0
+        sum as f64 / self.age_sample_count().max(1) as f64 / 100.0
     }
 
     /// The age that `percent` of the pairs don't exceed, in T.
     #[must_use]
     pub fn age_percentile(&self, percent: f64) -> f64 {
-        let rank = (self.total_aged() as f64 * percent / 100.0).ceil() as u64;
+        let rank = (self.age_sample_count() as f64 * percent / 100.0).ceil() as u64;
         let mut cumulative = 0;
         let age = self.age_histogram.iter().position(|count| {
             cumulative += count;
             cumulative >= rank
         });
-        age.unwrap_or(AGES_MAX) as f64 / 100.0
+        age.unwrap_or(AGE_HISTOGRAM_BUCKET_MAX) as f64 / 100.0
     }
 
-    fn total_aged(&self) -> u64 {
+    fn age_sample_count(&self) -> u64 {
         self.age_histogram.iter().sum()
     }
 }
@@ -165,14 +165,14 @@ impl Fleet {
 
     /// The extra data that newer hosts send.
     #[must_use]
-    pub fn future_payload() -> Body {
-        Body(super::host::FUTURE_PAYLOAD.into())
+    pub fn newer_version_payload() -> Body {
+        Body(super::host::NEWER_VERSION_PAYLOAD.into())
     }
 
     /// The fact numbers of that data, in reports and in metadata records.
     #[must_use]
-    pub fn future_fact_ids() -> [u32; 2] {
-        [super::host::FUTURE_ID, super::host::FUTURE_ID + 1]
+    pub fn newer_version_fact_ids() -> [u32; 2] {
+        [super::host::NEWER_VERSION_EXTENSION_ID, super::host::NEWER_VERSION_EXTENSION_ID + 1]
     }
 
     /// The hosts whose daemons run and are awake.
@@ -220,7 +220,7 @@ impl Fleet {
     pub fn view(&self, observer: usize, subject: NodeId) -> Option<HostView> {
         let machine = &self.hosts[observer];
         let now = machine.clock(self.world.now);
-        machine.daemon.as_ref()?.node().row(now, subject).map(|row| facts::view(&row, now))
+        machine.daemon.as_ref()?.node().row(now, subject).map(|row| facts::host_view_from_row(&row, now))
     }
 
     /// What `--status` shows of a host.
@@ -238,7 +238,7 @@ impl Fleet {
 
     /// The number of live hosts that list the host with this id as available.
     #[must_use]
-    pub fn count_listing_as_available(&self, subject: NodeId) -> usize {
+    pub fn count_observers_seeing_available(&self, subject: NodeId) -> usize {
         let mut availability = AvailabilityCache::default();
         let mut lists_as_available = |observer: &usize| {
             let machine = &self.hosts[*observer];
@@ -279,20 +279,20 @@ impl Fleet {
 
     /// A host's neighbour lookups since it was added.
     #[must_use]
-    pub fn lookups(&self, host: usize) -> Lookups {
-        self.world.neighbours[host].lookups
+    pub fn arp_lookup_counts(&self, host: usize) -> ArpLookupCounts {
+        self.world.neighbours[host].arp_lookup_counts
     }
 
     /// The number of hosts that it has sent to since [`Fleet::reset_counters`].
     #[must_use]
-    pub fn destinations(&self, host: usize) -> usize {
+    pub fn destination_count(&self, host: usize) -> usize {
         self.world.neighbours[host].destinations.len()
     }
 
     /// Resets the lookup and destination counts of all hosts.
     pub fn reset_counters(&mut self) {
         for table in &mut self.world.neighbours {
-            table.lookups = Lookups::default();
+            table.arp_lookup_counts = ArpLookupCounts::default();
             table.destinations.clear();
         }
     }
@@ -311,7 +311,7 @@ impl Fleet {
 
     /// The rejected datagrams of all hosts, by reason.
     #[must_use]
-    pub fn rejects(&self) -> &BTreeMap<Reject, u64> {
+    pub fn rejects(&self) -> &BTreeMap<RejectReason, u64> {
         &self.world.rejects
     }
 
@@ -340,14 +340,14 @@ impl Fleet {
     /// The extra data that a newer host has received from another through relays: the versions of the report with an
     /// unknown fact and of the record of an unknown kind.
     #[must_use]
-    pub fn relayed_future_data(&self, observer: usize, subject: NodeId) -> Option<[(Version, Body); 2]> {
-        let future_data = self.hosts[observer].future_data.get(&subject)?.clone();
+    pub fn relayed_newer_version_data(&self, observer: usize, subject: NodeId) -> Option<[(Version, Body); 2]> {
+        let future_data = self.hosts[observer].newer_version_data.get(&subject)?.clone();
         Some([future_data.report?, future_data.unknown?])
     }
 
     /// How many records of the unknown kind `observer` received directly from `subject`.
     #[must_use]
-    pub fn direct_future_records(&self, observer: usize, subject: NodeId) -> u32 {
-        self.hosts[observer].future_data.get(&subject).map_or(0, |future_data| future_data.direct_count)
+    pub fn direct_unknown_record_count(&self, observer: usize, subject: NodeId) -> u32 {
+        self.hosts[observer].newer_version_data.get(&subject).map_or(0, |future_data| future_data.direct_record_count)
     }
 }

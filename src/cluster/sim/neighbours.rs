@@ -13,7 +13,7 @@ use crate::model::Timestamp;
 const GC_MIN_ENTRIES: usize = 128;
 
 /// `gc_thresh2`: above it, a new entry triggers garbage collection, at most once per [`EVICTION_AGE_MIN`].
-const GC_SOFT_LIMIT: usize = 512;
+const GC_SOFT_LIMIT_ENTRIES: usize = 512;
 
 /// `gc_thresh3`: the hard limit.
 const ENTRIES_MAX: usize = 1_024;
@@ -25,14 +25,14 @@ const EVICTION_AGE_MIN: Duration = Duration::from_secs(5);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// `gc_stale_time`: an entry is stale after this long without use.
-const STALE_TIME: Duration = Duration::from_secs(60);
+const STALE_ENTRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `base_reachable_time`: after this, an entry is revalidated by unicast.
 const REACHABLE_TIME: Duration = Duration::from_secs(30);
 
 /// Counts of neighbour lookups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Lookups {
+pub struct ArpLookupCounts {
     /// Broadcast requests.
     pub broadcasts: u64,
     /// Unicast requests.
@@ -54,7 +54,7 @@ pub(super) struct NeighbourTable {
     entries: BTreeMap<usize, Neighbour>,
     swept_at: Timestamp,
     flushed_at: Timestamp,
-    pub lookups: Lookups,
+    pub arp_lookup_counts: ArpLookupCounts,
     /// The destinations since the last reset.
     pub destinations: BTreeSet<usize>,
 }
@@ -73,29 +73,29 @@ impl NeighbourTable {
             Some(entry) if now.since(entry.confirmed_at) < REACHABLE_TIME => entry.used_at = now,
             Some(entry) => {
                 (entry.used_at, entry.confirmed_at) = (now, now);
-                self.lookups.probes += 1;
-                remote_table.learn(now, sender);
+                self.arp_lookup_counts.probes += 1;
+                remote_table.try_add_neighbour(now, sender);
             }
             None => {
-                if !self.learn(now, to) {
-                    self.lookups.overflows += 1;
+                if !self.try_add_neighbour(now, to) {
+                    self.arp_lookup_counts.overflows += 1;
                     return false;
                 }
-                self.lookups.broadcasts += 1;
-                remote_table.learn(now, sender);
+                self.arp_lookup_counts.broadcasts += 1;
+                remote_table.try_add_neighbour(now, sender);
             }
         }
         true
     }
 
     /// Whether there is room for a new entry.
-    fn learn(&mut self, now: Timestamp, neighbour: usize) -> bool {
+    fn try_add_neighbour(&mut self, now: Timestamp, neighbour: usize) -> bool {
         if let Some(entry) = self.entries.get_mut(&neighbour) {
             entry.confirmed_at = now;
             return true;
         }
         self.sweep(now);
-        let needs_gc = self.entries.len() >= GC_SOFT_LIMIT && now.since(self.flushed_at) > EVICTION_AGE_MIN;
+        let needs_gc = self.entries.len() >= GC_SOFT_LIMIT_ENTRIES && now.since(self.flushed_at) > EVICTION_AGE_MIN;
         if needs_gc || self.entries.len() >= ENTRIES_MAX {
             self.flushed_at = now;
             let mut evictable: Vec<(Timestamp, usize)> = self
@@ -105,7 +105,7 @@ impl NeighbourTable {
                 .map(|(id, entry)| (entry.used_at, *id))
                 .collect();
             evictable.sort_unstable();
-            let surplus = self.entries.len() + 1 - GC_SOFT_LIMIT;
+            let surplus = self.entries.len() + 1 - GC_SOFT_LIMIT_ENTRIES;
             evictable.iter().take(surplus).for_each(|(_, id)| {
                 self.entries.remove(id);
             });
@@ -121,7 +121,7 @@ impl NeighbourTable {
         if now.since(self.swept_at) >= SWEEP_INTERVAL {
             self.swept_at = now;
             if self.entries.len() >= GC_MIN_ENTRIES {
-                self.entries.retain(|_, entry| now.since(entry.used_at) <= STALE_TIME);
+                self.entries.retain(|_, entry| now.since(entry.used_at) <= STALE_ENTRY_TIMEOUT);
             }
         }
     }
@@ -133,37 +133,40 @@ mod tests {
 
     /// Host 0 sends to this many hosts, starting at second `start`, and resolves them.
     fn count_broadcasts(local_table: &mut NeighbourTable, targets: std::ops::Range<usize>, start: u64) -> u64 {
-        let before = local_table.lookups.broadcasts;
+        let before = local_table.arp_lookup_counts.broadcasts;
         let now = Timestamp::ZERO.after(Duration::from_secs(start));
         targets.for_each(|to| {
             local_table.send(now, 0, to, &mut NeighbourTable::default());
         });
-        local_table.lookups.broadcasts - before
+        local_table.arp_lookup_counts.broadcasts - before
     }
 
     #[test]
-    fn stale_entries_expire_only_in_large_tables() {
+    fn stale_arp_entries_expire_only_in_large_tables() {
         let mut small_table = NeighbourTable::default();
         assert_eq!([0, 100, 1_000].map(|start| count_broadcasts(&mut small_table, 1..101, start)), [100, 0, 0]);
-        assert_eq!(small_table.lookups.probes, 200);
+        assert_eq!(small_table.arp_lookup_counts.probes, 200);
         let mut large_table = NeighbourTable::default();
         assert_eq!([0, 50, 130].map(|start| count_broadcasts(&mut large_table, 1..201, start)), [200, 0, 200]);
     }
 
     #[test]
-    fn full_table_overflows_until_entries_age() {
+    fn full_arp_table_overflows_until_entries_are_evictable() {
         let mut table = NeighbourTable::default();
         assert_eq!(count_broadcasts(&mut table, 1..1_101, 0), 1_024);
-        assert_eq!(table.lookups.overflows, 76);
+        assert_eq!(table.arp_lookup_counts.overflows, 76);
         assert_eq!(count_broadcasts(&mut table, 1_025..1_101, 6), 76);
         assert!(table.len() <= 600, "{}", table.len());
     }
 
     #[test]
-    fn lookup_target_learns_the_requester() {
+    fn arp_request_adds_requester_to_target_table() {
         let (mut local_table, mut remote_table) = (NeighbourTable::default(), NeighbourTable::default());
         local_table.send(Timestamp::ZERO, 0, 1, &mut remote_table);
         remote_table.send(Timestamp::ZERO, 1, 0, &mut local_table);
-        assert_eq!((local_table.lookups.broadcasts, remote_table.lookups.broadcasts, remote_table.len()), (1, 0, 1));
+        assert_eq!(
+            (local_table.arp_lookup_counts.broadcasts, remote_table.arp_lookup_counts.broadcasts, remote_table.len()),
+            (1, 0, 1)
+        );
     }
 }

@@ -57,19 +57,19 @@ pub(super) struct Network {
     /// The range of the uniformly distributed delay.
     pub delay: (Duration, Duration),
     /// The percentages of lost, duplicated and reordered datagrams.
-    pub loss: u32,
-    pub duplicates: u32,
-    pub reordered: u32,
+    pub loss_percent: u32,
+    pub duplicate_percent: u32,
+    pub reorder_percent: u32,
     /// Additional loss, in percent, for traffic to and from these hosts.
-    pub host_loss: BTreeMap<usize, u32>,
+    pub host_loss_percent: BTreeMap<usize, u32>,
     /// Partition numbers. A host reaches only the hosts with the same number.
     pub partitions: Vec<u32>,
     /// One-way blocks, from the first host to the second.
-    pub blocked: BTreeSet<(usize, usize)>,
+    pub blocked_links: BTreeSet<(usize, usize)>,
     /// Hosts that receive nothing.
-    pub inbound_dropped: BTreeSet<usize>,
+    pub hosts_dropping_inbound: BTreeSet<usize>,
     /// Hosts behind a stateful firewall, which admits only replies.
-    pub firewalled: BTreeSet<usize>,
+    pub firewalled_hosts: BTreeSet<usize>,
     /// The firewalls' state: pairs of local and remote socket.
     tracked_flows: BTreeSet<(SocketAddr, SocketAddr)>,
 }
@@ -79,50 +79,55 @@ impl Network {
     pub fn new() -> Self {
         Self {
             delay: (Duration::from_micros(100), Duration::from_micros(500)),
-            loss: 0,
-            duplicates: 0,
-            reordered: 0,
-            host_loss: BTreeMap::new(),
+            loss_percent: 0,
+            duplicate_percent: 0,
+            reorder_percent: 0,
+            host_loss_percent: BTreeMap::new(),
             partitions: Vec::new(),
-            blocked: BTreeSet::new(),
-            inbound_dropped: BTreeSet::new(),
-            firewalled: BTreeSet::new(),
+            blocked_links: BTreeSet::new(),
+            hosts_dropping_inbound: BTreeSet::new(),
+            firewalled_hosts: BTreeSet::new(),
             tracked_flows: BTreeSet::new(),
         }
     }
 
     /// Whether the firewalls pass a datagram from `from` to `to`.
     pub fn firewall_allows(&mut self, hosts: (usize, usize), from: SocketAddr, to: SocketAddr) -> bool {
-        if self.firewalled.contains(&hosts.0) {
+        if self.firewalled_hosts.contains(&hosts.0) {
             self.tracked_flows.insert((from, to));
         }
-        !self.firewalled.contains(&hosts.1) || self.tracked_flows.contains(&(to, from))
+        !self.firewalled_hosts.contains(&hosts.1) || self.tracked_flows.contains(&(to, from))
     }
 
     /// The delay of each copy of a datagram. Empty if it is lost.
     pub fn delivery_delays(&self, rng: &mut SeededRng, from: usize, to: usize) -> [Option<Duration>; 2] {
         let is_partitioned = self.partitions.get(from) != self.partitions.get(to);
-        if is_partitioned || self.blocked.contains(&(from, to)) || self.inbound_dropped.contains(&to) {
+        if is_partitioned || self.blocked_links.contains(&(from, to)) || self.hosts_dropping_inbound.contains(&to) {
             return [None, None];
         }
         for host in [from, to] {
-            if self.host_loss.get(&host).is_some_and(|percent| chance(rng, *percent)) {
+            if self.host_loss_percent.get(&host).is_some_and(|percent| occurs_with_probability(rng, *percent)) {
                 return [None, None];
             }
         }
-        let copies = if chance(rng, self.duplicates) { 2 } else { 1 };
-        [0, 1].map(|copy| (copy < copies && !chance(rng, self.loss)).then(|| self.random_delay(rng)))
+        let copies = if occurs_with_probability(rng, self.duplicate_percent) { 2 } else { 1 };
+        [0, 1].map(|copy| {
+            (copy < copies && !occurs_with_probability(rng, self.loss_percent)).then(|| self.random_delay(rng))
+        })
     }
 
     fn random_delay(&self, rng: &mut SeededRng) -> Duration {
         let (min, max) = self.delay;
-        let reorder_delay =
-            if chance(rng, self.reordered) { rng.duration_below(REORDER_DELAY_MAX) } else { Duration::ZERO };
+        let reorder_delay = if occurs_with_probability(rng, self.reorder_percent) {
+            rng.duration_below(REORDER_DELAY_MAX)
+        } else {
+            Duration::ZERO
+        };
         min + rng.duration_below(max.saturating_sub(min)) + reorder_delay
     }
 }
 
 /// True with the given probability. Zero consumes no random number.
-fn chance(rng: &mut SeededRng, percent: u32) -> bool {
+fn occurs_with_probability(rng: &mut SeededRng, percent: u32) -> bool {
     percent > 0 && rng.below(100) < percent as usize
 }

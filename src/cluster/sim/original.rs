@@ -19,19 +19,19 @@ pub enum PeerSelection {
 
 /// A host's table: when the newest report of each host was made, in T; negative infinity for none.
 #[derive(Clone, Debug)]
-pub struct Table {
+pub struct ReportTimeTable {
     created_at: Vec<f32>,
     sent_to: Vec<bool>,
     /// In the order in which they became known.
     known: Vec<u32>,
 }
 
-impl Table {
+impl ReportTimeTable {
     pub fn new(count: usize) -> Self {
         Self { created_at: vec![f32::NEG_INFINITY; count], sent_to: vec![false; count], known: Vec::new() }
     }
 
-    pub fn learn(&mut self, id: usize, created_at: f32) {
+    pub fn record_report(&mut self, id: usize, created_at: f32) {
         if !self.created_at[id].is_finite() {
             self.known.push(id as u32);
         }

@@ -4,39 +4,39 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cluster::gossip::group_bits;
+use crate::cluster::gossip::prefix_bits_for_host_count;
 use crate::model::SeededRng;
 
 use super::fleet::Fleet;
 use super::hybrid_fleet::HybridFleet;
-use super::measure::Survey;
+use super::measure::HostTableSurvey;
 use super::network::{HostTraffic, Network};
 use super::original::PeerSelection;
-use super::rivals::RivalLab;
-use super::rivals::paper::{PaperHost, PaperPeers};
+use super::rivals::BaselineProtocolLab;
+use super::rivals::paper::{PaperModelHost, PaperModelPeerSelection};
 use super::rivals::scuttlebutt::ScuttlebuttHost;
 use super::rivals::swim::SwimHost;
 
 /// Up to this size every host is simulated in full. Above it, a hundred are, and the rest are traffic generators.
-pub const FULL_SIMULATION_MAX: usize = 1_000;
-const HYBRID_COMPLETE_HOSTS: usize = 100;
+pub const FULL_SIMULATION_HOSTS_MAX: usize = 1_000;
+const HYBRID_FULLY_SIMULATED_HOSTS: usize = 100;
 
 /// The CPU cost of sending or receiving a datagram, including the kernel: 100 real daemons at T = 5 s each used 0.18 %
 /// of a core for 15.6 a second (`cargo bench --bench lab`).
 const CPU_SECONDS_PER_DATAGRAM: f64 = 0.0018 / 15.6;
 
 /// The approximate number of pairs in each sample.
-const PAIRS_PER_SAMPLE: usize = 50_000;
+const HOST_PAIRS_PER_SAMPLE: usize = 50_000;
 
 /// The number of steps in a run, and the limits of the time between samples.
-const STEPS: u32 = 120;
-const STEP_MIN: Duration = Duration::from_secs(1);
+const STEPS_PER_RUN: u32 = 120;
+const STEP_DURATION_MIN: Duration = Duration::from_secs(1);
 
 /// The delay before a crashed host is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(60);
 
 /// How often a slow host stalls for a one-second step.
-const STALL_ONE_IN: usize = 10;
+const MEAN_STEPS_PER_STALL: usize = 10;
 
 /// The polling interval for crash detection, and its timeout in addition to 6 T.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -46,7 +46,7 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRESS_STEP: Duration = Duration::from_millis(250);
 
 /// The usual time to detect a crash and a departure. Only used to estimate progress.
-const DETECTION_ESTIMATE: Duration = Duration::from_secs(6);
+const DETECTION_TIME_ESTIMATE: Duration = Duration::from_secs(6);
 
 /// The protocol that the hosts run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -86,19 +86,19 @@ pub struct Scenario {
     /// The measurement period after convergence.
     pub duration: Duration,
     /// The packet loss in percent.
-    pub loss: u32,
+    pub loss_percent: u32,
     /// The minimum and maximum network delay.
     pub delay: (Duration, Duration),
     /// The share of hosts that crash together at the end; at least one host does.
-    pub crash_share: f64,
+    pub crashed_host_fraction: f64,
     /// A temporary partition.
     pub partition: Option<Partition>,
     /// The share of host pairs whose traffic is blocked.
-    pub cut_link_share: f64,
+    pub cut_link_fraction: f64,
     /// Crashes per hour. Each host restarts after a minute.
     pub crashes_per_hour: f64,
     /// The share of hosts that occasionally stall for a second.
-    pub slow_share: f64,
+    pub slow_host_fraction: f64,
     /// The random seed.
     pub seed: u64,
 }
@@ -170,7 +170,7 @@ pub(super) trait SimulatedLab {
     /// The total traffic of the fully simulated hosts.
     fn traffic(&self) -> HostTraffic;
     /// Samples the tables of this many hosts.
-    fn sample_ages(&self, survey: &mut Survey, max_observers: usize);
+    fn sample_ages(&self, survey: &mut HostTableSurvey, max_observers: usize);
     fn crash(&mut self, host: usize);
     /// Shuts a host down gracefully. Returns false if the protocol has no departure message.
     fn leave(&mut self, host: usize) -> bool;
@@ -179,7 +179,7 @@ pub(super) trait SimulatedLab {
     fn stop(&mut self, host: usize);
     fn resume(&mut self, host: usize);
     /// The pairs in which a live host lists one of these as available.
-    fn count_available_pairs(&self, absent_hosts: &[usize]) -> u64;
+    fn count_stale_available_rows(&self, absent_hosts: &[usize]) -> u64;
     fn network(&mut self) -> &mut Network;
     /// The count so far, or `None` if it is not tracked.
     fn false_suspicions(&self) -> Option<u64>;
@@ -190,15 +190,15 @@ impl Scenario {
     /// Whether every host is simulated in full.
     #[must_use]
     pub fn is_fully_simulated(&self) -> bool {
-        self.hosts <= FULL_SIMULATION_MAX
+        self.hosts <= FULL_SIMULATION_HOSTS_MAX
     }
 
     /// Whether the scenario has no faults.
     #[must_use]
     pub fn is_fault_free(&self) -> bool {
-        self.loss == 0
+        self.loss_percent == 0
             && self.partition.is_none()
-            && [self.crash_share, self.cut_link_share, self.crashes_per_hour, self.slow_share]
+            && [self.crashed_host_fraction, self.cut_link_fraction, self.crashes_per_hour, self.slow_host_fraction]
                 .iter()
                 .all(|share| *share == 0.0)
     }
@@ -212,30 +212,38 @@ impl Scenario {
         let Self { hosts, interval, delay: (min, max), .. } = *self;
         match self.system {
             SystemModel::Peermon if self.is_fully_simulated() => {
-                let fleet = Fleet::new(self.seed).interval(interval).loss(self.loss).delay(min, max);
+                let fleet =
+                    Fleet::new(self.seed).interval(interval).packet_loss_percent(self.loss_percent).delay(min, max);
                 Box::new(fleet.hosts(hosts))
             }
             SystemModel::Peermon => {
-                let prefix_bits = group_bits(hosts);
+                let prefix_bits = prefix_bits_for_host_count(hosts);
                 let mut hybrid = HybridFleet::new(
                     self.seed,
-                    HYBRID_COMPLETE_HOSTS,
-                    hosts - HYBRID_COMPLETE_HOSTS,
+                    HYBRID_FULLY_SIMULATED_HOSTS,
+                    hosts - HYBRID_FULLY_SIMULATED_HOSTS,
                     interval,
                     prefix_bits,
                 );
                 hybrid.network_mut().delay = self.delay;
                 Box::new(hybrid)
             }
-            SystemModel::Paper => Box::new(RivalLab::new(self, |index| {
-                PaperHost::new(index, hosts, interval, PaperPeers::AsPublished(PeerSelection::Heuristic))
+            SystemModel::Paper => Box::new(BaselineProtocolLab::new(self, |index| {
+                PaperModelHost::new(
+                    index,
+                    hosts,
+                    interval,
+                    PaperModelPeerSelection::AsPublished(PeerSelection::Heuristic),
+                )
             })),
-            SystemModel::Released => {
-                Box::new(RivalLab::new(self, |index| PaperHost::new(index, hosts, interval, PaperPeers::SameForAll)))
+            SystemModel::Released => Box::new(BaselineProtocolLab::new(self, |index| {
+                PaperModelHost::new(index, hosts, interval, PaperModelPeerSelection::SameForAll)
+            })),
+            SystemModel::Swim => {
+                Box::new(BaselineProtocolLab::new(self, |index| SwimHost::new(index, hosts, interval)))
             }
-            SystemModel::Swim => Box::new(RivalLab::new(self, |index| SwimHost::new(index, hosts, interval))),
             SystemModel::Scuttlebutt => {
-                Box::new(RivalLab::new(self, |index| ScuttlebuttHost::new(index, hosts, interval)))
+                Box::new(BaselineProtocolLab::new(self, |index| ScuttlebuttHost::new(index, hosts, interval)))
             }
         }
     }
@@ -243,10 +251,10 @@ impl Scenario {
     /// Runs the scenario, reporting progress from 0 to 1 to `progress`.
     #[must_use]
     pub fn run(&self, mut progress: impl FnMut(f64)) -> SimulationResults {
-        let complete_count = if self.is_fully_simulated() { self.hosts } else { HYBRID_COMPLETE_HOSTS };
+        let complete_count = if self.is_fully_simulated() { self.hosts } else { HYBRID_FULLY_SIMULATED_HOSTS };
         let warm_up = (self.interval * 3).max(Duration::from_secs(30));
         let final_phase =
-            if self.is_fully_simulated() { self.recovery_time() + DETECTION_ESTIMATE } else { Duration::ZERO };
+            if self.is_fully_simulated() { self.recovery_time() + DETECTION_TIME_ESTIMATE } else { Duration::ZERO };
         let (planned, mut simulated) = (warm_up + self.duration + final_phase, Duration::ZERO);
         progress(0.0);
         let mut on_advance = |duration: Duration| {
@@ -262,15 +270,15 @@ impl Scenario {
         };
         simulation.advance(warm_up);
         simulation.cut_links();
-        let slow_hosts = simulation.pick_hosts(self.slow_share);
+        let slow_hosts = simulation.pick_hosts(self.slow_host_fraction);
         let (before, suspicion_counts) = (simulation.lab.traffic(), simulation.lab.false_suspicions());
         let step = if slow_hosts.is_empty() && self.partition.is_none() {
-            (self.duration / STEPS).clamp(STEP_MIN, self.interval.max(STEP_MIN))
+            (self.duration / STEPS_PER_RUN).clamp(STEP_DURATION_MIN, self.interval.max(STEP_DURATION_MIN))
         } else {
-            STEP_MIN
+            STEP_DURATION_MIN
         };
-        let max_observers = (PAIRS_PER_SAMPLE / self.hosts).clamp(1, self.hosts);
-        let (mut survey, mut bytes, mut sent) = (Survey::default(), Vec::new(), before.sent_bytes);
+        let max_observers = (HOST_PAIRS_PER_SAMPLE / self.hosts).clamp(1, self.hosts);
+        let (mut survey, mut bytes, mut sent) = (HostTableSurvey::default(), Vec::new(), before.sent_bytes);
         let (mut elapsed, mut last_sampled) = (Duration::ZERO, Duration::ZERO);
         while elapsed < self.duration {
             simulation.inject_faults(elapsed, step, &slow_hosts);
@@ -353,12 +361,12 @@ impl SimulatedRun<'_> {
 
     fn cut_links(&mut self) {
         let hosts = self.scenario.hosts;
-        let pairs = (self.scenario.cut_link_share * (hosts * hosts.saturating_sub(1) / 2) as f64).round() as usize;
-        let blocked = |lab: &mut dyn SimulatedLab| lab.network().blocked.len() / 2;
+        let pairs = (self.scenario.cut_link_fraction * (hosts * hosts.saturating_sub(1) / 2) as f64).round() as usize;
+        let blocked = |lab: &mut dyn SimulatedLab| lab.network().blocked_links.len() / 2;
         while blocked(&mut *self.lab) < pairs {
             let (first, second) = (self.rng.below(hosts), self.rng.below(hosts));
             if first != second {
-                self.lab.network().blocked.extend([(first, second), (second, first)]);
+                self.lab.network().blocked_links.extend([(first, second), (second, first)]);
             }
         }
     }
@@ -387,7 +395,8 @@ impl SimulatedRun<'_> {
         }
         for host in slow_hosts {
             self.lab.resume(*host);
-            if self.rng.below(STALL_ONE_IN) == 0 && self.pending_restarts.iter().all(|(_, down_host)| down_host != host)
+            if self.rng.below(MEAN_STEPS_PER_STALL) == 0
+                && self.pending_restarts.iter().all(|(_, down_host)| down_host != host)
             {
                 self.lab.stop(*host);
             }
@@ -395,17 +404,17 @@ impl SimulatedRun<'_> {
     }
 
     /// The time until no host lists `absent_hosts` as available, and the share that still did along the way.
-    fn measure_detection(&mut self, absent_hosts: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
+    fn measure_detection_time(&mut self, absent_hosts: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
         let pairs = (absent_hosts.len() * (self.scenario.hosts - absent_hosts.len())).max(1) as f64;
         let (mut elapsed, mut detection_curve) = (Duration::ZERO, Vec::new());
-        if self.lab.count_available_pairs(absent_hosts) == 0 {
+        if self.lab.count_stale_available_rows(absent_hosts) == 0 {
             // No host ever knew them.
             return (None, detection_curve);
         }
         while elapsed < DETECTION_TIMEOUT + self.scenario.interval * 6 {
             self.advance(POLL_INTERVAL);
             elapsed += POLL_INTERVAL;
-            let remaining = self.lab.count_available_pairs(absent_hosts);
+            let remaining = self.lab.count_stale_available_rows(absent_hosts);
             detection_curve.push((elapsed.as_secs_f64(), remaining as f64 / pairs));
             if remaining == 0 {
                 return (Some(elapsed.as_secs_f64()), detection_curve);
@@ -421,11 +430,12 @@ impl SimulatedRun<'_> {
         self.lab.network().partitions.fill(0);
         (0..self.scenario.hosts).for_each(|host| self.lab.resume(host));
         self.advance(self.scenario.recovery_time());
-        let mut absent_hosts = self.pick_hosts(self.scenario.crash_share.max(1.0 / self.scenario.hosts as f64));
+        let mut absent_hosts =
+            self.pick_hosts(self.scenario.crashed_host_fraction.max(1.0 / self.scenario.hosts as f64));
         // At least one host must remain to notice it.
         absent_hosts.truncate(self.scenario.hosts - 1);
         absent_hosts.iter().for_each(|host| self.lab.crash(*host));
-        let (seconds, detection_curve) = self.measure_detection(&absent_hosts);
+        let (seconds, detection_curve) = self.measure_detection_time(&absent_hosts);
         self.pending_restarts = absent_hosts.iter().map(|host| (Duration::MAX, *host)).collect();
         (absent_hosts.len(), seconds.filter(|_| !absent_hosts.is_empty()), detection_curve)
     }
@@ -436,7 +446,7 @@ impl SimulatedRun<'_> {
         if self.scenario.hosts - self.pending_restarts.len() < 2 || !self.lab.leave(live_host) {
             return None;
         }
-        self.measure_detection(&[live_host]).0
+        self.measure_detection_time(&[live_host]).0
     }
 }
 
@@ -449,8 +459,8 @@ impl SimulatedLab for Fleet {
         self.total_traffic()
     }
 
-    fn sample_ages(&self, survey: &mut Survey, max_observers: usize) {
-        survey.sample_from(self, self.round_length(), max_observers);
+    fn sample_ages(&self, survey: &mut HostTableSurvey, max_observers: usize) {
+        survey.sample_from_observers(self, self.round_length(), max_observers);
     }
 
     fn crash(&mut self, host: usize) {
@@ -474,8 +484,8 @@ impl SimulatedLab for Fleet {
         Fleet::resume(self, host);
     }
 
-    fn count_available_pairs(&self, absent_hosts: &[usize]) -> u64 {
-        absent_hosts.iter().map(|host| self.count_listing_as_available(self.id_at_start(*host)) as u64).sum()
+    fn count_stale_available_rows(&self, absent_hosts: &[usize]) -> u64 {
+        absent_hosts.iter().map(|host| self.count_observers_seeing_available(self.id_at_start(*host)) as u64).sum()
     }
 
     fn network(&mut self) -> &mut Network {
@@ -501,7 +511,7 @@ impl SimulatedLab for HybridFleet {
         HybridFleet::traffic(self)
     }
 
-    fn sample_ages(&self, survey: &mut Survey, _: usize) {
+    fn sample_ages(&self, survey: &mut HostTableSurvey, _: usize) {
         HybridFleet::sample_ages(self, survey);
     }
 
@@ -517,7 +527,7 @@ impl SimulatedLab for HybridFleet {
 
     fn resume(&mut self, _: usize) {}
 
-    fn count_available_pairs(&self, _: &[usize]) -> u64 {
+    fn count_stale_available_rows(&self, _: &[usize]) -> u64 {
         0
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::cluster::auth::{SessionKeys, enable_cache};
 use crate::cluster::gossip::Event;
-use crate::cluster::session::Reject;
+use crate::cluster::session::RejectReason;
 use crate::model::{NodeId, SeededRng, Timestamp};
 
 use super::ages::SampleOrigin;
@@ -60,13 +60,13 @@ pub(super) struct World {
     /// The logged events.
     pub events: Vec<(Timestamp, usize, Event)>,
     /// The rejected datagrams of all hosts, by reason.
-    pub rejects: BTreeMap<Reject, u64>,
+    pub rejects: BTreeMap<RejectReason, u64>,
     /// The samples taken, if they are numbered; see [`super::ages`].
     pub samples: Option<Vec<SampleOrigin>>,
     /// The suspicions raised: time, accuser and suspect.
     pub suspicions: BTreeSet<(Timestamp, usize, NodeId)>,
     /// All datagrams sent, if capturing is enabled.
-    pub captured: Option<Vec<Datagram>>,
+    pub captured_datagrams: Option<Vec<Datagram>>,
     queue: BinaryHeap<Reverse<ScheduledEvent>>,
     sequence: u64,
     fingerprint: u64,
@@ -88,7 +88,7 @@ impl World {
             rejects: BTreeMap::new(),
             samples: None,
             suspicions: BTreeSet::new(),
-            captured: None,
+            captured_datagrams: None,
             queue: BinaryHeap::new(),
             sequence: 0,
             fingerprint: seed,
@@ -108,7 +108,7 @@ impl World {
     }
 
     /// The next event up to `end`.
-    pub fn next_until(&mut self, end: Timestamp) -> Option<(usize, SimEvent)> {
+    pub fn next_event_until(&mut self, end: Timestamp) -> Option<(usize, SimEvent)> {
         if self.queue.peek().is_none_or(|Reverse(next)| next.time > end) {
             return None;
         }
@@ -129,8 +129,8 @@ impl World {
         self.traffic[host].sent_bytes += size;
         let (datagrams, total) = self.traffic_by_kind.entry(kind).or_default();
         (*datagrams, *total) = (*datagrams + 1, *total + size);
-        if let Some(captured) = &mut self.captured {
-            captured.push(Datagram { from, to, bytes: bytes.clone() });
+        if let Some(captured_datagrams) = &mut self.captured_datagrams {
+            captured_datagrams.push(Datagram { from, to, bytes: bytes.clone() });
         }
         let Some(hosts_at_ip) = self.addresses.get(&to.ip()) else { return };
         let Some(target) = self.rng.choose(hosts_at_ip).copied() else { return };

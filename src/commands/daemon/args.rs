@@ -2,7 +2,7 @@
 
 use crate::client::Port;
 use crate::commands::help;
-use crate::config::values::{Interval, LogLevel, MaxDatagram, NetworkName};
+use crate::config::values::{Interval, LogLevel, MaxDatagramSize, NetworkName};
 use crate::model::{HostName, Label};
 use clap::{ArgAction, Args};
 use std::net::IpAddr;
@@ -71,7 +71,7 @@ pub struct DaemonArgs {
     pub network: Option<NetworkName>,
     /// Limit UDP payloads to this size, 1000 to 1400 [default: 1200]
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true, hide_short_help = true)]
-    pub max_datagram: Option<MaxDatagram>,
+    pub max_datagram: Option<MaxDatagramSize>,
     /// Start in the background and return when the daemon is ready
     #[arg(long)]
     pub detach: bool,

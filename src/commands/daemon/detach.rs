@@ -36,7 +36,7 @@ pub(crate) fn is_detached() -> bool {
     // Fails only for a process group leader, which the terminal's signals do not reach either.
     let _ = setsid();
     let _ = chdir("/");
-    background::close_holder_pipes();
+    background::close_reservation_pipes();
     true
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
     let tcp = HostAddress::Address(([127, 0, 0, 1], client_port.get()).into());
     // Another user may own the directory in /tmp.
     let is_trusted_dir =
-        |dir: &&PathBuf| source.realm == DaemonScope::System || privileges::is_owned_by_current_user(dir);
+        |dir: &&PathBuf| source.scope == DaemonScope::System || privileges::is_owned_by_current_user(dir);
     let endpoints = || {
         let sockets =
             runtime_dirs.iter().filter(is_trusted_dir).map(|dir| DaemonLocation::Socket(socket_path(dir, client_port)));

@@ -20,7 +20,7 @@ use crate::config::paths::DaemonScope;
 use crate::config::{DaemonConfigSources, Environment};
 use crate::daemon::{self, EXIT_ON_STDIN_EOF_VAR, IdentityError, StartError, StartOptions, files_hint, settings_hint};
 use crate::os::process::privileges;
-use crate::os::process::restarts::FailedStarts;
+use crate::os::process::restarts::FailedStartCounter;
 use crate::os::{journal, shell};
 use args::DaemonArgs;
 
@@ -28,12 +28,12 @@ use args::DaemonArgs;
 pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure> {
     let source = DaemonConfigSources {
         flags: settings_from_args(args),
-        realm: if args.user { DaemonScope::User } else { DaemonScope::System },
+        scope: if args.user { DaemonScope::User } else { DaemonScope::System },
         environment: Environment::of_process(),
     };
     let settings = source.read().map_err(settings_failure)?;
     if args.check {
-        return daemon::check(&settings).map(|()| Exit::Success).map_err(start_failure);
+        return daemon::check_config(&settings).map(|()| Exit::Success).map_err(start_failure);
     }
     if args.stop {
         return stop::run(&source.environment, settings.client_port, console);
@@ -46,7 +46,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         settings,
         proc_root: args.proc_root.clone(),
         detached: detach::is_detached(),
-        journal: journal::is_stderr(env::var_os("JOURNAL_STREAM").as_deref()),
+        journal: journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref()),
     };
     if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {
         exit_on_stdin_close();
@@ -55,9 +55,9 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
 }
 
 /// The record of failed starts, if `command` runs a daemon under a service manager.
-pub(super) fn failed_starts(command: &Command) -> Option<FailedStarts> {
+pub(super) fn failed_start_tracker(command: &Command) -> Option<FailedStartCounter> {
     match command {
-        Command::Daemon(args) if !args.check && !args.detach && !args.stop => FailedStarts::from_env(),
+        Command::Daemon(args) if !args.check && !args.detach && !args.stop => FailedStartCounter::from_env(),
         _ => None,
     }
 }
@@ -132,7 +132,7 @@ fn start_failure(error: StartError) -> Failure {
             "check whether a daemon has the port (peermon query --status), or choose another one with -l or --legacy-clients"
                 .to_owned(),
         ),
-        StartError::ClientSocket(claim_error) => claim_hint(claim_error),
+        StartError::ClientSocket(claim_error) => runtime_claim_error_hint(claim_error),
         StartError::Identity(IdentityError::Metadata(_)) => {
             (Exit::Usage, "give fewer or shorter labels, or a shorter --name".to_owned())
         }
@@ -148,15 +148,15 @@ fn start_failure(error: StartError) -> Failure {
     Failure::new(exit, error, hint)
 }
 
-fn claim_hint(error: &crate::os::fs::runtime::ClaimError) -> (Exit, String) {
-    use crate::os::fs::runtime::ClaimError;
+fn runtime_claim_error_hint(error: &crate::os::fs::runtime::SocketSetupError) -> (Exit, String) {
+    use crate::os::fs::runtime::SocketSetupError;
     match error {
-        ClaimError::InUse(_) => {
+        SocketSetupError::InUse(_) => {
             (Exit::Usage, "inspect it with peermon query --status, or start a second network with -l PORT".to_owned())
         }
-        ClaimError::InsecureDir { dir: folder, .. } => {
+        SocketSetupError::InsecureDir { dir: folder, .. } => {
             (Exit::Usage, format!("check its owner (ls -ld {}) and remove it if you can", shell::quote_path(folder)))
         }
-        ClaimError::Io { .. } => (Exit::Failed, "omit --no-tcp so that clients can use TCP instead".to_owned()),
+        SocketSetupError::Io { .. } => (Exit::Failed, "omit --no-tcp so that clients can use TCP instead".to_owned()),
     }
 }

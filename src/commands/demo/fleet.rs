@@ -244,7 +244,7 @@ impl DemoDaemon {
 #[derive(Debug)]
 struct DemoDir {
     path: PathBuf,
-    cleaner: Child,
+    cleanup_process: Child,
 }
 
 impl DemoDir {
@@ -255,7 +255,7 @@ impl DemoDir {
         let to_error = |error| FleetError::CreateDir { dir: path.clone(), error };
         create_private_dir(&path).map_err(to_error)?;
         // Retry once, because exiting daemons may still be writing.
-        let cleaner = Command::new("/bin/sh")
+        let cleanup_process = Command::new("/bin/sh")
             .args(["-c", r#"cat >/dev/null; rm -rf -- "$0" || { sleep 2; rm -rf -- "$0"; }"#])
             .arg(&path)
             .stdin(Stdio::piped())
@@ -263,8 +263,8 @@ impl DemoDir {
             .stderr(Stdio::null())
             .process_group(0)
             .spawn();
-        match cleaner {
-            Ok(cleaner) => Ok(Self { path, cleaner }),
+        match cleanup_process {
+            Ok(cleanup_process) => Ok(Self { path, cleanup_process }),
             Err(error) => {
                 let _ = fs::remove_dir(&path);
                 Err(FleetError::Start(error))
@@ -283,8 +283,8 @@ impl DemoDir {
 
 impl Drop for DemoDir {
     fn drop(&mut self) {
-        drop(self.cleaner.stdin.take());
-        let _ = self.cleaner.wait();
+        drop(self.cleanup_process.stdin.take());
+        let _ = self.cleanup_process.wait();
     }
 }
 

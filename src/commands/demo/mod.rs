@@ -18,13 +18,13 @@ use signal_hook::iterator::Signals;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::names::Naming;
-use crate::cli::render::{Style, table};
+use crate::cli::render::names::HostNamingMode;
+use crate::cli::render::{ColourStyle, table};
 use crate::cli::watch::Screen;
 use crate::client::HostTable;
 use crate::facts::Gpus;
 use crate::model::HostView;
-use crate::scheduler::placement::{Criteria, Policy, Ranking, rank};
+use crate::scheduler::placement::{Policy, Ranking, SelectionCriteria, rank};
 use args::DemoArgs;
 use fleet::{DemoFleet, FleetError};
 
@@ -140,13 +140,14 @@ impl DemoView {
         };
         // If the daemon was just killed, the next refresh queries another one.
         let hosts = reply.map(|table| table.hosts).unwrap_or_default();
-        let ranking = rank(&hosts, &Criteria::any_host(Policy::Balanced { delta: Policy::CPU_DELTA }), 0);
+        let ranking =
+            rank(&hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA }), 0);
         if console.is_terminal() {
             let text = format!("{}\n\n{}", title(fleet), render_table(&hosts, console.style()));
             self.screen.draw(&text, &suggested_commands(fleet, &ranking), console)?;
         } else if self.refreshes == 0 {
             let notes = suggested_commands(fleet, &ranking).join("\n");
-            console.print(&format!("{}\n\n{}{notes}\n", title(fleet), render_table(&hosts, Style::Plain)))?;
+            console.print(&format!("{}\n\n{}{notes}\n", title(fleet), render_table(&hosts, ColourStyle::Plain)))?;
         } else if self.refreshes.is_multiple_of(REFRESHES_PER_STATUS_LINE) {
             let (known_count, eligible_count) = (hosts.len(), ranking.eligible.len());
             console.print(&format!(
@@ -168,10 +169,10 @@ fn title(fleet: &DemoFleet) -> String {
 }
 
 /// In the order of their addresses, so that each host keeps its line.
-fn render_table(hosts: &[HostView], style: Style) -> String {
+fn render_table(hosts: &[HostView], style: ColourStyle) -> String {
     let mut rows: Vec<&HostView> = hosts.iter().collect();
     rows.sort_by_key(|host| (host.address, host.port));
-    table::hosts(&rows, &table::columns(&[], Naming::Names, hosts), style)
+    table::hosts(&rows, &table::columns(&[], HostNamingMode::Names, hosts), style)
 }
 
 fn best_host_names(ranking: &Ranking<'_>) -> String {

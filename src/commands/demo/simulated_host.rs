@@ -18,7 +18,7 @@ struct HardwareModel {
 }
 
 /// A typical lab: assorted workstations and a few servers.
-const MODELS: [HardwareModel; 6] = [
+const HARDWARE_MODELS: [HardwareModel; 6] = [
     HardwareModel { cores: 4, memory_gib: 8, room: "lab1", gpus: 0, is_workstation: true },
     HardwareModel { cores: 8, memory_gib: 16, room: "lab1", gpus: 0, is_workstation: true },
     HardwareModel { cores: 32, memory_gib: 128, room: "rack", gpus: 4, is_workstation: false },
@@ -28,7 +28,7 @@ const MODELS: [HardwareModel; 6] = [
 ];
 
 /// The memory of each GPU.
-const GPU_BYTES: u64 = 64 << 30;
+const GPU_MEMORY_BYTES: u64 = 64 << 30;
 
 /// The number of the host that starts drained.
 const DRAINED_HOST_INDEX: usize = 6;
@@ -58,7 +58,7 @@ pub struct DemoMachine {
     model: HardwareModel,
     index: usize,
     /// The number of runnable processes.
-    runnable: u32,
+    runnable_processes: u32,
     /// The time until the jobs change.
     job_time_left: Duration,
     load: f64,
@@ -68,10 +68,11 @@ pub struct DemoMachine {
 impl DemoMachine {
     /// Creates a machine. `index` determines its model.
     pub fn generate(index: usize, rng: &mut SeededRng) -> Self {
-        let model = MODELS[index % MODELS.len()];
+        let model = HARDWARE_MODELS[index % HARDWARE_MODELS.len()];
         let days = 1 + rng.below(90) as u64;
         let uptime = Duration::from_secs(days * 86_400 + rng.below(86_400) as u64);
-        let mut machine = Self { model, index, runnable: 0, job_time_left: Duration::ZERO, load: 0.0, uptime };
+        let mut machine =
+            Self { model, index, runnable_processes: 0, job_time_left: Duration::ZERO, load: 0.0, uptime };
         for _ in 0..WARM_UP_STEPS {
             machine.advance(LOAD_TIME_CONSTANT, rng);
         }
@@ -85,7 +86,7 @@ impl DemoMachine {
 
     /// The value of its `seat` label, if it is a workstation.
     pub fn seat(&self) -> Option<String> {
-        let is_in_room = |index: &usize| MODELS[index % MODELS.len()].room == self.room();
+        let is_in_room = |index: &usize| HARDWARE_MODELS[index % HARDWARE_MODELS.len()].room == self.room();
         let number = (0..=self.index).filter(is_in_room).count();
         self.model.is_workstation.then(|| format!("{}-{number:02}", self.room()))
     }
@@ -103,18 +104,18 @@ impl DemoMachine {
             self.start_jobs(rng);
         }
         let decay = 1.0 / (1.0 + elapsed.as_secs_f64() / LOAD_TIME_CONSTANT.as_secs_f64());
-        self.load = self.load * decay + f64::from(self.runnable) * (1.0 - decay);
+        self.load = self.load * decay + f64::from(self.runnable_processes) * (1.0 - decay);
     }
 
     /// Of five hosts, two are idle, two are up to half busy and one is overloaded.
     fn start_jobs(&mut self, rng: &mut SeededRng) {
         let cores = self.model.cores as usize;
-        let runnable = match rng.below(5) {
+        let runnable_processes = match rng.below(5) {
             0 | 1 => 0,
             2 | 3 => 1 + rng.below(cores / 2),
             _ => cores + rng.below(cores / 4 + 1),
         };
-        self.runnable = u32::try_from(runnable).expect("a machine has few cores");
+        self.runnable_processes = u32::try_from(runnable_processes).expect("a machine has few cores");
         self.job_time_left = MIN_JOB_DURATION + rng.duration_below(MAX_JOB_DURATION - MIN_JOB_DURATION);
     }
 
@@ -139,7 +140,7 @@ impl DemoMachine {
         }
         for gpu in 0..self.model.gpus {
             let file = |name: &str, text: &str| (gpu_file(gpu, name), format!("{text}\n"));
-            let total = GPU_BYTES.to_string();
+            let total = GPU_MEMORY_BYTES.to_string();
             files.extend([
                 file("vendor", "0x1002"),
                 file("product_name", "Instinct MI210"),
@@ -155,21 +156,26 @@ impl DemoMachine {
     /// The changing files, by path relative to the machine's `/proc`.
     pub fn dynamic_files(&self) -> Vec<(String, String)> {
         let Self {
-            model: HardwareModel { cores, memory_gib, gpus, is_workstation, .. }, runnable, load, uptime, ..
+            model: HardwareModel { cores, memory_gib, gpus, is_workstation, .. },
+            runnable_processes,
+            load,
+            uptime,
+            ..
         } = *self;
         let total_kib = f64::from(memory_gib) * f64::from(1 << 20);
         // The system uses 10% of the memory, and jobs use another 70% at full load.
         let used_fraction = 0.1 + 0.7 * (load / f64::from(cores)).min(1.2);
         let available_kib = total_kib * (1.0 - used_fraction);
         let mut files = vec![
-            ("loadavg".to_owned(), format!("{load:.2} {load:.2} {load:.2} {}/200 1\n", runnable + 1)),
+            ("loadavg".to_owned(), format!("{load:.2} {load:.2} {load:.2} {}/200 1\n", runnable_processes + 1)),
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
         // The fraction of busy GPUs equals the fraction of busy cores.
-        let busy_gpus = (gpus * runnable).div_ceil(cores).max(self.has_reserved_gpu().into());
+        let busy_gpus = (gpus * runnable_processes).div_ceil(cores).max(self.has_reserved_gpu().into());
         for gpu in 0..gpus {
-            let (percent, bytes, celsius) = if gpu < busy_gpus { (93, GPU_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
+            let (percent, bytes, celsius) =
+                if gpu < busy_gpus { (93, GPU_MEMORY_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
             files.push((gpu_file(gpu, "hwmon/hwmon0/temp1_input"), format!("{}\n", (celsius + gpu % 3) * 1_000)));
             files.push((format!("{KFD_DIR}/proc/{GPU_PROCESS}/vram_{}", gpu + 1), format!("{bytes}\n")));
             files.push((gpu_file(gpu, "gpu_busy_percent"), format!("{percent}\n")));
@@ -177,7 +183,7 @@ impl DemoMachine {
         }
         if is_workstation {
             // A busy workstation has a console user.
-            let state = if runnable > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
+            let state = if runnable_processes > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
             let session = format!("UID=1000\nUSER=ada\nCLASS=user\nSEAT=seat0\n{state}\n");
             files.push(("run/systemd/sessions/1".to_owned(), session));
         }
@@ -195,7 +201,7 @@ mod tests {
 
     use super::*;
     use crate::facts::HostFacts;
-    use crate::sensors::{Slice, sample};
+    use crate::sensors::{SystemdSlice, sample};
 
     fn sample_facts(machine: &DemoMachine) -> HostFacts {
         let root = tempfile::tempdir().unwrap();
@@ -204,13 +210,13 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        sample(root.path(), Slice::User)
+        sample(root.path(), SystemdSlice::User)
     }
 
     #[test]
     fn simulated_metrics_are_always_readable() {
         let rng = &mut SeededRng::new(7);
-        for index in 0..MODELS.len() {
+        for index in 0..HARDWARE_MODELS.len() {
             let mut machine = DemoMachine::generate(index, rng);
             for _ in 0..100 {
                 let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = sample_facts(&machine);
@@ -227,7 +233,7 @@ mod tests {
     #[test]
     fn simulated_load_changes_over_time() {
         let rng = &mut SeededRng::new(8);
-        for index in 0..MODELS.len() {
+        for index in 0..HARDWARE_MODELS.len() {
             let mut machine = DemoMachine::generate(index, rng);
             let before = machine.load;
             let mut max_change = 0.0_f64;

@@ -69,7 +69,7 @@ pub struct DnsUpdateArgs {
     /// Sign with BIND's session key, for `update-policy local` [default file: /run/named/session.key]
     #[arg(hide_short_help = true)]
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true, conflicts_with = "key_file")]
-    #[arg(default_missing_value = SESSION_KEY)]
+    #[arg(default_missing_value = BIND_SESSION_KEY_PATH)]
     pub local_key: Option<PathBuf>,
     /// Publish only this address family [default: both]
     #[arg(hide_short_help = true)]
@@ -100,4 +100,4 @@ pub struct DnsUpdateArgs {
 }
 
 /// BIND's default `session-keyfile` on Debian, Fedora and SUSE.
-const SESSION_KEY: &str = "/run/named/session.key";
+const BIND_SESSION_KEY_PATH: &str = "/run/named/session.key";

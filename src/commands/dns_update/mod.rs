@@ -13,23 +13,23 @@ use std::time::Duration;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::names::Naming;
-use crate::cli::render::{UNTRUSTED_LINE_MAX, excerpt};
+use crate::cli::render::names::HostNamingMode;
+use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
 use crate::config::paths::{DaemonPaths, DaemonScope, RuntimeDirs};
 use crate::config::seeds::HostAddress;
 use crate::config::values::{Count, Percent, Port, Timeout, Ttl};
-use crate::config::{AllowedFiles, valid_ips};
+use crate::config::{AllowedFileTypes, valid_ips};
 use crate::dns::{AddressChange, DnsClient, DnsError, NameError, OwnerName, Server, Zone, nsupdate_script};
 use crate::model::{HostView, NetworkList, is_advertisable};
 use crate::os::entropy;
 use crate::os::fs::lock::{self, Lock};
-use crate::os::fs::runtime::{self, ClaimError};
+use crate::os::fs::runtime::{self, SocketSetupError};
 use crate::os::net::addresses;
 use crate::os::process::privileges;
-use crate::scheduler::placement::dns_selection::{AddressFamilies, DaemonHealth, DnsSelection, UnreliableTable};
-use crate::scheduler::placement::{Exclusion, Policy, Ranking};
+use crate::scheduler::placement::dns_selection::{AddressFamilies, DaemonHealth, DnsSelection, UnreliableTableReason};
+use crate::scheduler::placement::{ExclusionReason, Policy, Ranking};
 use args::{DnsUpdateArgs, FamilyArg};
 use hints::{dns_failure, lookup_failure};
 
@@ -49,16 +49,16 @@ const DEFAULT_SERVER: &str = "127.0.0.1";
 const MAX_ATTEMPTS: usize = 2;
 
 /// NAME_MAX. Longer lock file names are truncated.
-const FILE_NAME_MAX: usize = 255;
+const FILE_NAME_LENGTH_MAX: usize = 255;
 
 /// Length limit for messages that quote a host or a server.
-const MAX_MESSAGE_LENGTH: usize = UNTRUSTED_LINE_MAX - "peermon dns-update: ".len();
+const MAX_MESSAGE_LENGTH: usize = UNTRUSTED_LINE_CHARS_MAX - "peermon dns-update: ".len();
 
 /// The resolved options of one run.
 struct UpdateJob {
     owner: OwnerName,
     ttl: u32,
-    publishing: DnsSelection,
+    host_selection: DnsSelection,
     server: Server,
     timeout: Duration,
     dry_run: bool,
@@ -86,21 +86,22 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
         }
     };
     query.min = query.min.or(settings.files.dns.min);
-    let table = query.fetch_and_warn(console)?.table;
+    let table = query.fetch_and_print_warnings(console)?.table;
     let mut ranking = query.rank(&table);
     if args.only_network.is_empty() {
         // Hosts report their own addresses, which could point outside the lab.
         let networks = known_networks(settings, console);
-        ranking
-            .exclude(&Exclusion::OtherNetwork, |host| is_advertisable(host.address) && !networks.accepts(host.address));
-        job.publishing.networks = networks;
+        ranking.exclude(&ExclusionReason::OtherNetwork, |host| {
+            is_advertisable(host.address) && !networks.accepts(host.address)
+        });
+        job.host_selection.networks = networks;
     }
-    job.publishing.exclude_unpublishable(&mut ranking);
-    console.print_stderr(&query.explanation(&ranking, Naming::Addresses));
-    if let Some(problem) = daemon_state(&table).check_table(&ranking.eligible) {
+    job.host_selection.exclude_unpublishable(&mut ranking);
+    console.print_stderr(&query.explanation(&ranking, HostNamingMode::Addresses));
+    if let Some(problem) = daemon_health(&table).unreliable_table_reason(&ranking.eligible) {
         return Err(unreliable_table_error(problem));
     }
-    query.check_enough_hosts(&ranking, &table, Some(job.publishing.count))?;
+    query.check_enough_hosts(&ranking, &table, Some(job.host_selection.count))?;
     let mut dns_client =
         DnsClient::new(&job.server, key, job.timeout, entropy::random_u64()).map_err(|error| dns_failure(&error))?;
     publish(&job, query.policy(), &ranking, &mut dns_client, console)
@@ -120,8 +121,9 @@ fn publish(
     let mut before_last_attempt = None;
     let mut attempts = 0;
     loop {
-        let hosts = job.publishing.choose(policy, &ranking.eligible, &current.addresses);
-        let after: BTreeSet<IpAddr> = hosts.iter().flat_map(|ranked| job.publishing.addresses(ranked.host)).collect();
+        let hosts = job.host_selection.choose(policy, &ranking.eligible, &current.addresses);
+        let after: BTreeSet<IpAddr> =
+            hosts.iter().flat_map(|ranked| job.host_selection.addresses(ranked.host)).collect();
         if current.matches(&after, job.ttl) {
             // On a retry, either another updater made the same change or the reply to ours was lost.
             if let Some(before) = before_last_attempt {
@@ -167,7 +169,7 @@ impl UpdateJob {
                 return Err(Failure::new(Exit::Usage, "--zone is missing", hint));
             }
         };
-        let owner = resolve_owner(args, settings, &zone)?;
+        let owner = resolve_owner_name(args, settings, &zone)?;
         let count = args.num.or(files.count).map_or(DEFAULT_HOST_COUNT, |Count(count)| count as usize);
         if count > MAX_HOST_COUNT {
             let message = format!("-n: too many hosts: {count} (maximum {MAX_HOST_COUNT})");
@@ -182,9 +184,9 @@ impl UpdateJob {
         Ok(Self {
             owner,
             ttl: args.ttl.or(files.ttl).unwrap_or(Ttl::DEFAULT).0,
-            publishing: DnsSelection {
+            host_selection: DnsSelection {
                 count,
-                hysteresis: hysteresis.map_or(DnsSelection::HYSTERESIS, |Percent(percent)| percent / 100.0),
+                hysteresis: hysteresis.map_or(DnsSelection::DEFAULT_HYSTERESIS, |Percent(percent)| percent / 100.0),
                 families,
                 networks: NetworkList::new(args.only_network.clone()),
             },
@@ -200,7 +202,7 @@ fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
     let default_path = |realm| Some(DaemonPaths::for_scope(realm, &settings.environment)?.valid_ips);
     let user_path = default_path(DaemonScope::User).filter(|path| path.exists());
     let path = settings.files.gossip.valid_ips.clone().or(user_path).or_else(|| default_path(DaemonScope::System));
-    let accepted = path.map(|path| valid_ips::read(&path, AllowedFiles::Any)).transpose();
+    let accepted = path.map(|path| valid_ips::read(&path, AllowedFileTypes::Any)).transpose();
     let accepted = accepted.unwrap_or_else(|error| {
         console.warn(format_args!("publishing only hosts on this host's networks: {error}"));
         None
@@ -208,7 +210,7 @@ fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
     accepted.map(|(list, _)| list).unwrap_or_default().with_interfaces(addresses::networks())
 }
 
-fn resolve_owner(args: &DnsUpdateArgs, settings: &LoadedSettings, zone: &Zone) -> Result<OwnerName, Failure> {
+fn resolve_owner_name(args: &DnsUpdateArgs, settings: &LoadedSettings, zone: &Zone) -> Result<OwnerName, Failure> {
     let name = args.name.as_deref().or(settings.files.dns.name.as_deref()).unwrap_or(DEFAULT_LABEL);
     OwnerName::parse(name, zone).map_err(|error| {
         let hint = match &error {
@@ -240,18 +242,18 @@ fn settings_error(key: &str, error: &NameError) -> Failure {
 }
 
 /// Takes the lock for one name. Returns `None` if another run holds it.
-fn take_lock(owner: &OwnerName, settings: &LoadedSettings) -> Result<Option<Lock>, ClaimError> {
+fn take_lock(owner: &OwnerName, settings: &LoadedSettings) -> Result<Option<Lock>, SocketSetupError> {
     let dirs = RuntimeDirs::for_user(&settings.environment, privileges::current_uid());
     let session_dir = dirs.session.filter(|dir| dir.parent().is_some_and(Path::is_dir));
     let mut name = format!("dns-{owner}.lock");
-    name.drain(..name.len().saturating_sub(FILE_NAME_MAX));
+    name.drain(..name.len().saturating_sub(FILE_NAME_LENGTH_MAX));
     runtime::in_first_usable_dir(&session_dir.map_or(dirs.detached, |dir| vec![dir]), |dir| {
         let path = dir.join(&name);
-        lock::try_acquire(&path).map_err(|error| ClaimError::Io { path, error })
+        lock::try_acquire(&path).map_err(|error| SocketSetupError::Io { path, error })
     })
 }
 
-fn daemon_state(table: &HostTable) -> DaemonHealth {
+fn daemon_health(table: &HostTable) -> DaemonHealth {
     DaemonHealth {
         local_id: table.own,
         is_isolated: table.isolated,
@@ -260,11 +262,11 @@ fn daemon_state(table: &HostTable) -> DaemonHealth {
     }
 }
 
-fn unreliable_table_error(problem: UnreliableTable) -> Failure {
+fn unreliable_table_error(problem: UnreliableTableReason) -> Failure {
     let hint = match problem {
-        UnreliableTable::Isolated => "the records were not changed; check connectivity with peermon doctor",
-        UnreliableTable::RecentlyStarted { .. } => "the records were not changed; try again later",
-        UnreliableTable::AllStale => "the records were not changed; check connectivity with peermon doctor",
+        UnreliableTableReason::Isolated => "the records were not changed; check connectivity with peermon doctor",
+        UnreliableTableReason::RecentlyStarted { .. } => "the records were not changed; try again later",
+        UnreliableTableReason::AllStale => "the records were not changed; check connectivity with peermon doctor",
     };
     Failure::new(Exit::NoEligibleHost, problem, hint)
 }

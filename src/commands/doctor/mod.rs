@@ -2,18 +2,18 @@
 
 pub mod args;
 
-use crate::admin::doctor::{self, Report};
+use crate::admin::doctor::{self, DoctorReport};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::doctor::CheckVerdict;
 use crate::cli::render::{self, json};
-use crate::config::client::ClientLayer;
+use crate::config::client::DaemonSelectionLayer;
 use args::DoctorArgs;
 
 /// Runs the checks and prints the report.
 pub fn run(args: &DoctorArgs, console: &Console) -> Result<Exit, Failure> {
-    let target = ClientLayer { port: args.client.port, socket: args.client.socket.clone() };
-    let Report { host, findings } = doctor::diagnose(target, args.user, console).map_err(|error| {
+    let target = DaemonSelectionLayer { port: args.client.port, socket: args.client.socket.clone() };
+    let DoctorReport { host, findings } = doctor::diagnose(target, args.user, console).map_err(|error| {
         let variable = error.variable;
         Failure::new(Exit::Usage, error, format_args!("unset {variable} or correct its value"))
     })?;

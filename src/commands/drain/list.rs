@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::render::{fold, one_line, table};
+use crate::cli::render::{escape_to_one_line, fold, table};
 use crate::cli::time;
 use crate::facts::drain_of;
 use crate::model::HostView;
@@ -22,7 +22,13 @@ pub(super) fn render(hosts: &[&HostView]) -> String {
     let mut rows = vec![["REASON", "USER", "TIMESTAMP", "UNTIL", "NODELIST"].map(str::to_owned).to_vec()];
     for ((reason, user, until), (seconds, names)) in groups {
         let since = time::format_local(clock::wall_seconds().saturating_sub(seconds));
-        rows.push(vec![one_line(&reason), user, since, until.unwrap_or_else(|| "-".to_owned()), fold::fold(names)]);
+        rows.push(vec![
+            escape_to_one_line(&reason),
+            user,
+            since,
+            until.unwrap_or_else(|| "-".to_owned()),
+            fold::fold_host_names(names),
+        ]);
     }
     table::format_plain(&rows)
 }

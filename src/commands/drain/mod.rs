@@ -14,7 +14,7 @@ use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold;
+use crate::cli::render::fold::fold_host_names;
 use crate::cli::settings::LoadedSettings;
 use crate::cli::time;
 use crate::client::{Client, ClientError, DaemonSelector, DrainOrder, HostTable};
@@ -40,7 +40,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
             .map_err(|error| Failure::new(Exit::Usage, format_args!("invalid drain request on stdin: {error}"), ""))?;
         return local.send(Some(&order)).map(|()| Exit::Success);
     }
-    targets::check_split_time(args.until.as_deref(), &args.words)?;
+    targets::reject_unquoted_time(args.until.as_deref(), &args.words)?;
     let (raw_reason, host_args) = match (&args.reason, args.words.split_last()) {
         _ if args.list => return print_list(&args.words, &local, console),
         (Some(reason), _) => (reason, &args.words[..]),
@@ -53,20 +53,20 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
         return Err(missing_reason_error());
     }
     let hosts = targets::parse(host_args)?;
-    let until = args.until.as_deref().map(time::parse_future).transpose()?;
+    let until = args.until.as_deref().map(time::parse_future_time).transpose()?;
     // Other hosts can be drained from a machine that runs no daemon.
     let table = local.fetch_full_table().ok();
     if args.reason.is_none() {
         targets::check_reason(raw_reason, &hosts, table.as_ref())?;
     }
     if let Some(table) = &table {
-        targets::check_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
+        targets::check_hosts_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
     }
     if reason != raw_reason.trim() {
         console.warn(format_args!("the reason is too long or has control characters; it was shortened to '{reason}'"));
     }
     let user = std::env::var("SUDO_USER").unwrap_or_else(|_| processes::user_name(privileges::current_uid()));
-    apply(&hosts, Some(&DrainOrder { by: user, reason, until }), table.as_ref(), &local, console)
+    apply_drain_change(&hosts, Some(&DrainOrder { by: user, reason, until }), table.as_ref(), &local, console)
 }
 
 /// Returns hosts to service.
@@ -75,9 +75,9 @@ pub fn run_undrain(args: &UndrainArgs, console: &Console) -> Result<Exit, Failur
     let local = LocalDaemon::new(&args.client, console)?;
     let table = local.fetch_full_table().ok();
     if let Some(table) = &table {
-        targets::check_known(&hosts, table, None)?;
+        targets::check_hosts_known(&hosts, table, None)?;
     }
-    apply(&hosts, None, table.as_ref(), &local, console)
+    apply_drain_change(&hosts, None, table.as_ref(), &local, console)
 }
 
 fn missing_reason_error() -> Failure {
@@ -86,7 +86,7 @@ fn missing_reason_error() -> Failure {
 
 fn print_list(host_args: &[String], local: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
     let (hosts, table) = (targets::parse(host_args)?, local.fetch_full_table()?);
-    targets::check_known(&hosts, &table, None)?;
+    targets::check_hosts_known(&hosts, &table, None)?;
     let rows: Vec<&HostView> = if hosts.is_empty() {
         table.hosts.iter().collect()
     } else {
@@ -96,7 +96,7 @@ fn print_list(host_args: &[String], local: &LocalDaemon, console: &Console) -> R
 }
 
 /// Drains `hosts`, or this host if there are none. Undrains them if `order` is `None`.
-fn apply(
+fn apply_drain_change(
     hosts: &[SshHost],
     order: Option<&DrainOrder>,
     table: Option<&HostTable>,
@@ -127,17 +127,23 @@ fn apply(
         ("this host".to_owned(), local_id.into_iter().collect())
     } else {
         let names: Vec<String> = completed.iter().map(|host| host.host()).collect();
-        (fold(names.iter().map(String::as_str)), completed.into_iter().filter_map(find_id).collect())
+        (fold_host_names(names.iter().map(String::as_str)), completed.into_iter().filter_map(find_id).collect())
     };
     if !names.is_empty() {
-        let unchanged = local.wait_until_visible(&changed, order);
-        report(&names, order, &unchanged, console.is_stderr_terminal() || result.is_err(), console);
+        let unchanged = local.wait_until_drain_propagates(&changed, order);
+        print_drain_result(&names, order, &unchanged, console.is_stderr_terminal() || result.is_err(), console);
     }
     result.map(|()| Exit::Success)
 }
 
 /// Confirms the change to the hosts `names`. Unless `is_verbose`, prints only an expiry time or a warning.
-fn report(names: &str, order: Option<&DrainOrder>, unchanged: &[HostView], is_verbose: bool, console: &Console) {
+fn print_drain_result(
+    names: &str,
+    order: Option<&DrainOrder>,
+    unchanged: &[HostView],
+    is_verbose: bool,
+    console: &Console,
+) {
     match order {
         Some(DrainOrder { reason, until: Some(until), .. }) => {
             console.info(format_args!("drained {names} until {}: {reason}", time::format_local(*until)));
@@ -145,7 +151,7 @@ fn report(names: &str, order: Option<&DrainOrder>, unchanged: &[HostView], is_ve
         Some(DrainOrder { reason, .. }) if is_verbose => console.info(format_args!("drained {names}: {reason}")),
         None if !unchanged.is_empty() => console.warn(format_args!(
             "still drained: {}; 'peermon drain --list' shows whether a file or a health check is the cause",
-            fold(unchanged.iter().map(|host| host.name.as_str()))
+            fold_host_names(unchanged.iter().map(|host| host.name.as_str()))
         )),
         None if is_verbose => console.info(format_args!("returned {names} to service")),
         Some(_) | None => {}
@@ -172,7 +178,10 @@ impl LocalDaemon {
     /// Includes hosts that have been down for long, so that their names are not taken for a reason.
     fn fetch_full_table(&self) -> Result<HostTable, Failure> {
         let mut table = self.fetch_table()?;
-        down_hosts::merge(&mut table, &down_hosts::fetch(&self.settings, &self.daemon).unwrap_or_default());
+        down_hosts::merge_expired_hosts(
+            &mut table,
+            &down_hosts::fetch_expired_hosts(&self.settings, &self.daemon).unwrap_or_default(),
+        );
         Ok(table)
     }
 
@@ -190,7 +199,7 @@ impl LocalDaemon {
     }
 
     /// Waits until the table shows the change, so that the next command sees it. Returns the hosts for which it does not.
-    fn wait_until_visible(&self, ids: &[NodeId], order: Option<&DrainOrder>) -> Vec<HostView> {
+    fn wait_until_drain_propagates(&self, ids: &[NodeId], order: Option<&DrainOrder>) -> Vec<HostView> {
         let deadline = Instant::now() + PROPAGATION_TIMEOUT;
         let expected = order.map(|order| (order.reason.clone(), order.until));
         loop {

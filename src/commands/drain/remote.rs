@@ -7,7 +7,7 @@ use std::process::{ExitStatus, Stdio};
 use crate::admin::deploy::store::{DataDir, SavedNetwork};
 use crate::cli::args::ClientArgs;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold;
+use crate::cli::render::fold::fold_host_names;
 use crate::cli::settings::LoadedSettings;
 use crate::client::{Client, DaemonLocation, DaemonSelector, DrainOrder, Port};
 use crate::config::deployment;
@@ -26,9 +26,9 @@ pub(super) struct RemoteDrainer {
     /// `None` leaves the client port to each host's settings.
     port: Option<Port>,
     /// Private daemons belong to the user, so they need no sudo.
-    is_private: bool,
+    is_private_daemon: bool,
     /// The client port of a deployed network that the user may have forgotten to select.
-    unselected_port: Option<Port>,
+    unselected_deployment_port: Option<Port>,
 }
 
 impl RemoteDrainer {
@@ -42,7 +42,13 @@ impl RemoteDrainer {
         if deployed_port.is_some_and(is_selected) {
             let (ssh, saved_network) =
                 (crate::launch::ssh::command::program(settings), DataDir::for_current_user()?.load_network()?);
-            return Ok(Self { ssh, saved_network, port: deployed_port, is_private: true, unselected_port: None });
+            return Ok(Self {
+                ssh,
+                saved_network,
+                port: deployed_port,
+                is_private_daemon: true,
+                unselected_deployment_port: None,
+            });
         }
         let port = match daemon {
             DaemonSelector::OfPort(port) if args.port.is_some() || settings.environment.client_port.is_some() => {
@@ -51,9 +57,15 @@ impl RemoteDrainer {
             DaemonSelector::OfPort(_) | DaemonSelector::At(_) => None,
         };
         let checkup = settings.request(daemon, Client::checkup).ok();
-        let unselected_port = deployed_port.filter(|_| checkup.is_none());
-        let is_private = checkup.is_some_and(|(_, checkup, _)| checkup.private);
-        Ok(Self { ssh: "ssh".into(), saved_network: SavedNetwork::default(), port, is_private, unselected_port })
+        let unselected_deployment_port = deployed_port.filter(|_| checkup.is_none());
+        let is_private_daemon = checkup.is_some_and(|(_, checkup, _)| checkup.private);
+        Ok(Self {
+            ssh: "ssh".into(),
+            saved_network: SavedNetwork::default(),
+            port,
+            is_private_daemon,
+            unselected_deployment_port,
+        })
     }
 
     /// Drains each host, or undrains it if `order` is `None`. Returns the hosts that succeeded and an error for the rest.
@@ -74,7 +86,7 @@ impl RemoteDrainer {
             }
         }
         let verb = if order.is_some() { "drain" } else { "undrain" };
-        let message = format!("failed to {verb} {}", fold(failed.iter().map(String::as_str)));
+        let message = format!("failed to {verb} {}", fold_host_names(failed.iter().map(String::as_str)));
         (succeeded, hint.map_or(Ok(()), |hint| Err(Failure::new(Exit::Failed, message, hint))))
     }
 
@@ -94,19 +106,19 @@ impl RemoteDrainer {
         let sudo = format!(
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
         );
-        let sudo = if self.is_private { "" } else { &sudo };
+        let sudo = if self.is_private_daemon { "" } else { &sudo };
         let attempt = format!(r#"command -v "$peermon" >/dev/null && exec "$peermon" {action}"#);
         let search = remote_shell::for_each_executable(&attempt);
         remote_shell::command_line(&format!("{sudo}{search}; exit {EXIT_NOT_FOUND}"), [])
     }
 
     fn failure_hint(&self, host: &SshHost, result: io::Result<ExitStatus>) -> String {
-        match (result.map(|status| status.code()), self.unselected_port) {
+        match (result.map(|status| status.code()), self.unselected_deployment_port) {
             (Err(error), _) => format!("check that {} can be run ({error})", self.ssh.display()),
             (Ok(Some(EXIT_SSH_FAILED) | None), _) => format!("check that 'ssh {host} true' works"),
-            (_, Some(port)) => deployment::selection_hint(port),
+            (_, Some(port)) => deployment::port_selection_hint(port),
             (Ok(Some(code)), _) if code == Exit::NoDaemon as i32 => format!("start the daemon on {host} and try again"),
-            _ if !self.is_private => {
+            _ if !self.is_private_daemon => {
                 "give the hosts as root@HOST, or allow passwordless sudo for 'peermon drain' and 'peermon undrain'"
                     .to_owned()
             }

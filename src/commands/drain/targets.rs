@@ -17,7 +17,7 @@ use crate::model::parse::hostlist::{self, HostList};
 use crate::scheduler::placement::HostPattern;
 
 /// Words that were meant as subcommands, and the commands that do those jobs.
-const MISTAKEN_SUBCOMMANDS: [(&[&str], &str); 4] = [
+const WRONG_SUBCOMMAND_HINTS: [(&[&str], &str); 4] = [
     (&["list", "ls", "show", "status"], "peermon drain --list"),
     (&["off", "undo", "clear", "cancel", "resume"], "peermon undrain"),
     (&["all"], "peermon drain \"$(peermon query --fold)\" --reason TEXT"),
@@ -36,10 +36,10 @@ pub(super) fn parse(args: &[String]) -> Result<Vec<SshHost>, Failure> {
 }
 
 /// Fails if one of `args` is the second half of an unquoted time, as in `--until tomorrow 08:00`.
-pub(super) fn check_split_time(until: Option<&str>, args: &[String]) -> Result<(), Failure> {
+pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Result<(), Failure> {
     let Some(until) = until else { return Ok(()) };
     let Some(rest) =
-        args.iter().find(|arg| time::parse_future(&format!("{until} {arg}")).is_ok() && !arg.trim().is_empty())
+        args.iter().find(|arg| time::parse_future_time(&format!("{until} {arg}")).is_ok() && !arg.trim().is_empty())
     else {
         return Ok(());
     };
@@ -54,7 +54,7 @@ pub(super) fn find<'a>(target: &str, table: &'a HostTable) -> Option<&'a HostVie
 }
 
 /// Fails if a host is not in the table. `args` is the whole command line if it might be one unquoted reason.
-pub(super) fn check_known(hosts: &[SshHost], table: &HostTable, args: Option<&[String]>) -> Result<(), Failure> {
+pub(super) fn check_hosts_known(hosts: &[SshHost], table: &HostTable, args: Option<&[String]>) -> Result<(), Failure> {
     let Some(unknown) = hosts.iter().map(SshHost::host).find(|host| find(host, table).is_none()) else { return Ok(()) };
     let names = short_names(table);
     let is_prose =
@@ -73,12 +73,12 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     let reason = reason.trim();
     let fail = |message: String, hint: String| Err(Failure::new(Exit::Usage, message, hint));
     if let Some((_, command)) =
-        MISTAKEN_SUBCOMMANDS.iter().find(|(aliases, _)| aliases.contains(&&*reason.to_ascii_lowercase()))
+        WRONG_SUBCOMMAND_HINTS.iter().find(|(aliases, _)| aliases.contains(&&*reason.to_ascii_lowercase()))
     {
         let hint = format!("did you mean '{command}'? To use the word as the reason, pass --reason {reason}");
         return fail(format!("'{reason}' looks like a command, not a reason"), hint);
     }
-    if reason.starts_with(is_digit) && time::parse_future(reason).is_ok() {
+    if reason.starts_with(is_digit) && time::parse_future_time(reason).is_ok() {
         let hint = "use --until, with quotes around a time that has spaces: --until 'tomorrow 08:00' --reason TEXT";
         return fail(format!("'{reason}' looks like a time, not a reason"), hint.to_owned());
     }
@@ -87,7 +87,7 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     names.extend(host_args.iter().map(String::as_str));
     if is_host_list(reason, &names) || is_misspelt_host(reason, &names) {
         if let (Some(table), Ok(listed)) = (table, parse(&[reason.to_owned()])) {
-            check_known(&listed, table, None).map_err(|failure| Failure {
+            check_hosts_known(&listed, table, None).map_err(|failure| Failure {
                 message: format!("{} (if this is the reason, use --reason)", failure.message),
                 ..failure
             })?;
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn distinguishes_host_lists_from_reasons() {
+    fn host_lists_are_distinguished_from_drain_reasons() {
         let names = ["node1", "node2", "login"];
         for text in [
             "LOGIN",

@@ -7,7 +7,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::gpus::{self, GpuRow};
-use crate::cli::render::names::Naming;
+use crate::cli::render::names::HostNamingMode;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
 use crate::model::parse::hostlist::{HostList, natural_order};
 use crate::scheduler::placement::Policy;
@@ -19,9 +19,9 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     // Without --free, --gpu selects rows only, so that busy and failed cards of that kind are listed too.
     let host_filters = ChooseArgs { gpu: choose.gpu.clone().filter(|_| args.free), ..choose.clone() };
     let query = HostQuery::from_args(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = query.fetch_and_warn(console)?.table;
+    let table = query.fetch_and_print_warnings(console)?.table;
     let ranking = query.rank(&table);
-    console.print_stderr(&query.explanation(&ranking, Naming::Names));
+    console.print_stderr(&query.explanation(&ranking, HostNamingMode::Names));
 
     let patterns = HostList::flatten(&args.hosts);
     for unknown in patterns.iter().filter(|pattern| !table.hosts.iter().any(|host| pattern.matches(host))) {
@@ -34,13 +34,13 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let mut rows: Vec<GpuRow> = Vec::new();
     for host in hosts {
-        let mut host_rows = gpus::rows_where(host, |gpu| {
+        let mut host_rows = gpus::rows_for_matching_gpus(host, |gpu| {
             choose.gpu.as_ref().is_none_or(|request| request.matches_hardware(gpu) == Some(true))
         });
         host_rows.retain(|row| !args.free || row.state == GpuState::Free);
         if host_rows.len() >= choose.gpu.as_ref().map_or(1, |request| request.count) {
             rows.extend(host_rows);
-            if let Some(omitted) = Gpus::omitted(host) {
+            if let Some(omitted) = Gpus::omitted_gpus_message(host) {
                 console.warn(format_args!("{}: {omitted}", host.name));
             }
         }

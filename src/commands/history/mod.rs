@@ -15,7 +15,7 @@ use crate::model::{HistoryQuery, HistoryReply, HistorySpan};
 use args::{EventsArgs, HistoryArgs, HistoryField};
 
 /// Periods up to this length use individual samples; longer ones use five-minute aggregates.
-const RECENT_SECONDS: u64 = 600;
+const RECENT_HISTORY_SECONDS: u64 = 600;
 
 /// Prints the last hours of one host.
 pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
@@ -45,7 +45,7 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     let is_selected = |metric: &str| args.field.is_none_or(|field| field.metric_name() == metric);
     for span in [&mut host.recent, &mut host.day] {
         span.figures.retain(|series| is_selected(&series.figure));
-        *span = history::trim_to_last(span, since.unwrap_or(u64::MAX));
+        *span = history::trim_to_last_seconds(span, since.unwrap_or(u64::MAX));
     }
     if host.day.figures.is_empty() && args.field == Some(HistoryField::Users) {
         let message = "user counts are not recorded";
@@ -54,7 +54,7 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     history.events.retain(|event| event.ago_seconds <= since.unwrap_or(u64::MAX));
     let host = &history.hosts[0];
     let period_seconds = since.unwrap_or(u64::MAX).min(history.since_seconds);
-    let span: &HistorySpan = if period_seconds <= RECENT_SECONDS { &host.recent } else { &host.day };
+    let span: &HistorySpan = if period_seconds <= RECENT_HISTORY_SECONDS { &host.recent } else { &host.day };
     let text = if args.json {
         json::history(&history)
     } else if args.csv {
@@ -92,12 +92,12 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
 }
 
 /// Prints the table as it was.
-pub(super) fn run_query_at(time_arg: &str, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
+pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
     let seconds_ago = time::parse_seconds_ago(time_arg)?;
     let history =
         fetch_history(&args.client, &HistoryQuery::Then(u32::try_from(seconds_ago).unwrap_or(u32::MAX)), console)?;
     if history.hosts.is_empty() {
-        let hint = history::coverage_warning(&history, u64::MAX).unwrap_or_default();
+        let hint = history::short_history_warning(&history, u64::MAX).unwrap_or_default();
         return Err(Failure::new(
             Exit::NoEligibleHost,
             format_args!("no history for {}", time::clock_formatter()(seconds_ago)),
@@ -133,7 +133,7 @@ fn report_gaps(history: &HistoryReply, since: Option<u64>, console: &Console) {
         let (from, until) = (format_time(backfill.from_seconds), format_time(backfill.until_seconds));
         console.info(format_args!("history from {from} to {until} was fetched from {}", backfill.name));
     }
-    if let Some(missing) = history::coverage_warning(history, since.unwrap_or(0)) {
+    if let Some(missing) = history::short_history_warning(history, since.unwrap_or(0)) {
         console.warn(missing);
     }
 }

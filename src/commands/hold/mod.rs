@@ -19,7 +19,7 @@ pub fn run(step: &HoldStep, console: &Console) -> Result<Exit, Failure> {
 fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> {
     match step {
         HoldStep::Protocol => {
-            console.print(&format!("{}\n", bootstrap::PROTOCOL)).map_err(|failure| failure.message)?
+            console.print(&format!("{}\n", bootstrap::HOLD_PROTOCOL_VERSION)).map_err(|failure| failure.message)?
         }
         HoldStep::Shell { ticket, command, unheld } => {
             let warn = |warning: &str| console.warn(warning);

@@ -12,13 +12,13 @@ use args::InventoryArgs;
 /// Prints what Ansible asks for.
 pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
     let question = HostQuery::with_defaults(&args.client, console)?;
-    let hosts = question.fetch_and_warn(console)?.table.hosts;
+    let hosts = question.fetch_and_print_warnings(console)?.table.hosts;
     for host in hosts.iter().filter(|host| inventory::has_reserved_keys(host)) {
         console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
     }
     let text = match &args.host {
         Some(name) => inventory::host(hosts_named(&hosts, name).first().copied()),
-        None => inventory::list(&hosts),
+        None => inventory::format_inventory_json(&hosts),
     };
     console.print(&text).map(|()| Exit::Success)
 }

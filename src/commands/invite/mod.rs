@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::admin::deploy::invitation::JoinTicket;
-use crate::admin::deploy::invitation::server::{Attempts, GUESSES_MAX, Invitation};
+use crate::admin::deploy::invitation::server::{Invitation, JoinAttemptCounts, WRONG_JOIN_CODES_MAX};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
@@ -142,14 +142,14 @@ fn instructions(args: &InviteArgs, checkup: &Checkup, address: SocketAddr) -> St
     )
 }
 
-fn exit_status(args: &InviteArgs, attempts: Attempts) -> Result<Exit, Failure> {
-    let Attempts { admitted, wrong_guesses: guesses, .. } = attempts;
+fn exit_status(args: &InviteArgs, attempts: JoinAttemptCounts) -> Result<Exit, Failure> {
+    let JoinAttemptCounts { admitted_clients: admitted, wrong_code_count: guesses, .. } = attempts;
     if admitted == args.uses {
         return Ok(Exit::Success);
     }
     let hint = "run peermon invite again for a new code";
-    if guesses == GUESSES_MAX {
-        let message = format!("invitation cancelled after {GUESSES_MAX} wrong codes");
+    if guesses == WRONG_JOIN_CODES_MAX {
+        let message = format!("invitation cancelled after {WRONG_JOIN_CODES_MAX} wrong codes");
         return Err(Failure::new(Exit::Refused, message, hint));
     }
     let message = format!("the code expired; {admitted} of {} hosts joined", args.uses);

@@ -18,7 +18,7 @@ use super::settings::args::SettingsFileArgs;
 use super::settings::{SettingsFile, write_failure};
 use super::setup::add_lines;
 use crate::admin::deploy::invitation::JoinTicket;
-use crate::admin::deploy::invitation::client::fetch;
+use crate::admin::deploy::invitation::client::fetch_join_ticket;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::has_user_unit;
@@ -28,7 +28,7 @@ use crate::cluster::session::pairing::JoinCode;
 use crate::config::paths::{DaemonScope, RuntimeDirs, socket_path};
 use crate::config::seeds::{self, HostAddress};
 use crate::config::values::NetworkName;
-use crate::config::{AllowedFiles, DaemonConfigSources, DaemonSettings, Environment, FileSettings, valid_ips};
+use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, Environment, FileSettings, valid_ips};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 use crate::os::process::privileges;
@@ -43,8 +43,8 @@ const MAX_PROMPTS: u32 = 5;
 
 /// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
-    let realm = if args.user || privileges::current_uid() != 0 { DaemonScope::User } else { DaemonScope::System };
-    let target = JoinTarget::for_realm(realm)?;
+    let scope = if args.user || privileges::current_uid() != 0 { DaemonScope::User } else { DaemonScope::System };
+    let target = JoiningDaemonConfig::for_scope(scope)?;
     let needs_restart = target.join(&args.host, args.replace || target.is_standalone(), console)?;
     match target.connect_daemon() {
         Some((_, pid)) if needs_restart => {
@@ -63,18 +63,18 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
 }
 
 /// The configuration of the daemon that is joining.
-pub(super) struct JoinTarget {
-    realm: DaemonScope,
+pub(super) struct JoiningDaemonConfig {
+    scope: DaemonScope,
     environment: Environment,
     settings: DaemonSettings,
 }
 
-impl JoinTarget {
-    pub fn for_realm(realm: DaemonScope) -> Result<Self, Failure> {
+impl JoiningDaemonConfig {
+    pub fn for_scope(scope: DaemonScope) -> Result<Self, Failure> {
         let environment = Environment::of_process();
-        let source = DaemonConfigSources { flags: FileSettings::default(), realm, environment: environment.clone() };
+        let source = DaemonConfigSources { flags: FileSettings::default(), scope, environment: environment.clone() };
         let settings = source.read().map_err(settings_failure)?;
-        Ok(Self { realm, environment, settings })
+        Ok(Self { scope, environment, settings })
     }
 
     /// The key file, which may not exist.
@@ -93,8 +93,8 @@ impl JoinTarget {
     }
 
     /// Describes who has access if the network has no key.
-    pub fn describe_open_access(&self) -> String {
-        let audience = match valid_ips::read(self.valid_ips_path(), AllowedFiles::Any) {
+    pub fn describe_keyless_access(&self) -> String {
+        let audience = match valid_ips::read(self.valid_ips_path(), AllowedFileTypes::Any) {
             Ok((list, _)) if list.follows_interfaces() => "anyone on this host's local networks".to_owned(),
             Ok((list, _)) if !list.is_empty() => {
                 format!("anyone with an address listed in {}", self.valid_ips_path().display())
@@ -107,7 +107,7 @@ impl JoinTarget {
     /// Whether the daemon has no seeds and no peers, as after a fresh installation. Its key can then be replaced
     /// safely.
     fn is_standalone(&self) -> bool {
-        let has_no_seeds = match seeds::read(self.seeds_path(), AllowedFiles::Any, self.settings.port) {
+        let has_no_seeds = match seeds::read(self.seeds_path(), AllowedFileTypes::Any, self.settings.port) {
             Ok((seeds, _)) => seeds.is_empty(),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
@@ -125,8 +125,8 @@ impl JoinTarget {
             Some(code) => code.clone(),
             None => prompt_for_code()?,
         };
-        let (mut connection, session_keys, ticket, peer_address) = fetch(&inviter.address, &code)?;
-        let network_changed = self.save_ticket(&ticket, &inviter.address, peer_address)?;
+        let (mut connection, session_keys, ticket, peer_address) = fetch_join_ticket(&inviter.address, &code)?;
+        let network_changed = self.save_join_ticket(&ticket, &inviter.address, peer_address)?;
         let name = gethostname().unwrap_or_default();
         // The confirmation is only informational; the key is already saved.
         let _ = connection.send_encrypted(&session_keys, name.to_string_lossy().as_bytes());
@@ -135,7 +135,7 @@ impl JoinTarget {
     }
 
     fn check_writable(&self, replace_key: bool) -> Result<(), Failure> {
-        if self.realm == DaemonScope::System {
+        if self.scope == DaemonScope::System {
             // The daemon reads these files as user peermon. The key's mode is set separately.
             umask(Mode::from_bits_truncate(0o022));
         }
@@ -155,7 +155,7 @@ impl JoinTarget {
     }
 
     /// Writes the key after the seeds and the network name, so that an interrupted join can be repeated.
-    fn save_ticket(
+    fn save_join_ticket(
         &self,
         ticket: &JoinTicket,
         inviter: &HostAddress,
@@ -171,7 +171,7 @@ impl JoinTarget {
         let network: NetworkName = ticket.network.parse().map_err(|_| invalid_ticket())?;
         let keys: String = ticket.keys.iter().map(|key| format!("{key}\n")).collect();
         let keyring = Keyring::parse(&keys).map_err(|_| invalid_ticket())?;
-        debug_assert!(keyring.is_keyed());
+        debug_assert!(keyring.has_secret_key());
         let mut seeds: Vec<String> = ticket.machines.iter().map(ToString::to_string).collect();
         // If the inviter was reached at an address that it does not advertise, prefer that address.
         if let Some(first) = ticket.machines.first()
@@ -184,7 +184,7 @@ impl JoinTarget {
             seeds.insert(0, inviter_seed);
         }
         add_lines(self.seeds_path(), &seeds, || Ok(()))?;
-        let mut file = SettingsFile::open(&SettingsFileArgs { user: self.realm == DaemonScope::User, file: None })?;
+        let mut file = SettingsFile::open(&SettingsFileArgs { user: self.scope == DaemonScope::User, file: None })?;
         let network_changed = network != self.settings.network;
         if network_changed {
             file.set(&"gossip.network".parse().expect("the setting exists"), &[network.as_str().to_owned()])?;
@@ -200,7 +200,7 @@ impl JoinTarget {
     fn connect_daemon(&self) -> Option<(Client, Pid)> {
         let RuntimeDirs { session, detached, system } =
             RuntimeDirs::for_user(&self.environment, privileges::current_uid());
-        let dirs = match self.realm {
+        let dirs = match self.scope {
             DaemonScope::System => vec![system],
             DaemonScope::User => session.into_iter().chain(detached).collect(),
         };
@@ -215,7 +215,7 @@ impl JoinTarget {
     /// The command that starts the daemon.
     fn start_command(&self) -> String {
         let manager = || ServiceManager::for_service("peermon").map(|manager| manager.command("start", "peermon"));
-        match self.realm {
+        match self.scope {
             DaemonScope::System => manager().unwrap_or_else(|| "peermon daemon --detach".to_owned()),
             DaemonScope::User if has_user_unit() => "systemctl --user start peermon".to_owned(),
             DaemonScope::User => "peermon daemon --user --detach".to_owned(),

@@ -86,7 +86,7 @@ fn is_system_key_path(path: &Path) -> bool {
         return true;
     }
     let settings =
-        DaemonConfigSources { flags: FileSettings::default(), realm: DaemonScope::System, environment }.read();
+        DaemonConfigSources { flags: FileSettings::default(), scope: DaemonScope::System, environment }.read();
     let configured_path = settings.ok().map(|settings| settings.key.path().to_owned());
     configured_path.is_some_and(|configured_path| std::path::absolute(path).is_ok_and(|path| path == configured_path))
 }

@@ -11,17 +11,17 @@ use nix::unistd::gethostname;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, TableReply, report_placements};
-use crate::cli::render::deepspeed::{self, Selection};
-use crate::cli::render::host_naming::{self, NameContext, NameProblem};
+use crate::cli::host_query::{HostQuery, HostTableReply, report_placements};
+use crate::cli::render::deepspeed::{self, GpuSelection};
+use crate::cli::render::host_naming::{self, HostNameProblem, NameResolutionContext};
 use crate::cli::render::hostfile::{self, HostfileFormat};
-use crate::cli::render::names::Naming;
+use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, table};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::physical_cores;
-use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
+use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
 use crate::os::net::addresses::is_local;
@@ -43,7 +43,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPIGEN_STEP_KIB, console)?;
     let format = resolve_format(args, &query.settings)?;
     let slots = resolve_slots(args)?;
-    let request = requested_size(args)?;
+    let request = slot_request_from_args(args)?;
     let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
     let to_stdout = args.info || path == Path::new("-") || atomic_file::is_stdout(path);
     if args.print_include && (to_stdout || format != HostfileFormat::DeepSpeed) {
@@ -53,15 +53,16 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     if slots == SlotsPerHost::PerFreeGpu {
         query.add_filter("gpus_free >= 1");
     }
-    let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), Purpose::Listing);
-    let TableReply { mut client, table: host_table, .. } = if args.wait.is_some() {
+    let mut reserver =
+        ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), ReservationPurpose::Listing);
+    let HostTableReply { mut client, table: host_table, .. } = if args.wait.is_some() {
         let count = if let SlotRequest::Hosts(count) = request { count } else { 1 };
         reserver.wait_for_hosts(&mut query, count, |hosts| assign_slots(hosts, request, slots).shortfall, console)?
     } else {
-        query.fetch_and_warn(console)?
+        query.fetch_and_print_warnings(console)?
     };
     let ranking = query.rank(&host_table);
-    let naming = if args.ip { Naming::Addresses } else { Naming::Names };
+    let naming = if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names };
     console.print_stderr(&query.explanation(&ranking, naming));
     let requested_hosts = match request {
         SlotRequest::Hosts(count) => Some(count),
@@ -82,10 +83,10 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
             console.print(&table::hosts(&rows, &fields, console.style()))?;
             return Ok(Exit::Success);
         }
-        console.print_stderr(&table::hosts(&rows, &fields, render::Style::Plain));
+        console.print_stderr(&table::hosts(&rows, &fields, render::ColourStyle::Plain));
     }
     let host_entries = host_entries_for(&rows, &host_table, format, naming, args, console)?;
-    warn_about_threads(&shares, slots, format, console);
+    warn_if_slots_count_threads(&shares, slots, format, console);
     let mut output_shares = shares.clone();
     let include = if format == HostfileFormat::DeepSpeed {
         select_gpus(&mut output_shares, &host_entries, &reserver, args, console)?
@@ -114,7 +115,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         return Ok(Exit::Success);
     }
     if !args.no_pending {
-        report_placements(&mut client, shares.iter().map(|share| (share.host, share.jobs())));
+        report_placements(&mut client, shares.iter().map(|share| (share.host, share.pending_job_count())));
     }
     Ok(Exit::Success)
 }
@@ -123,7 +124,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
 fn select_gpus(
     shares: &mut [HostSlots<'_>],
     names: &[String],
-    reserver: &Reserver,
+    reserver: &ReservationRequester,
     args: &MpigenArgs,
     console: &Console,
 ) -> Result<Option<String>, Failure> {
@@ -132,14 +133,14 @@ fn select_gpus(
     for share in shares {
         let count = share.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
         let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
-        let selection = Selection::new(share.host, request, count, reserver.granted_gpus(share.host.id));
+        let selection = GpuSelection::new(share.host, request, count, reserver.granted_gpus(share.host.id));
         if let Some(caveat) = selection.caveat {
             console.warn(format_args!("DeepSpeed may use the wrong GPUs on {}: {caveat}", share.host.name));
         }
         share.slots = Some(selection.slots());
         selections.push(selection);
     }
-    if !args.print_include && !selections.iter().any(Selection::needs_include) {
+    if !args.print_include && !selections.iter().any(GpuSelection::needs_include_argument) {
         return Ok(None);
     }
     deepspeed::include_argument(names, &selections).map(Some).map_err(|address| {
@@ -149,7 +150,12 @@ fn select_gpus(
 }
 
 /// Warns if the slots count hardware threads although the launcher or the user expects cores.
-fn warn_about_threads(shares: &[HostSlots<'_>], slots: SlotsPerHost, format: HostfileFormat, console: &Console) {
+fn warn_if_slots_count_threads(
+    shares: &[HostSlots<'_>],
+    slots: SlotsPerHost,
+    format: HostfileFormat,
+    console: &Console,
+) {
     let names = |is_affected: fn(&HostSlots<'_>) -> bool| {
         let hosts: Vec<&HostView> = shares.iter().filter(|share| is_affected(share)).map(|share| share.host).collect();
         (!hosts.is_empty()).then(|| list_names(&hosts))
@@ -157,7 +163,7 @@ fn warn_about_threads(shares: &[HostSlots<'_>], slots: SlotsPerHost, format: Hos
     if slots == SlotsPerHost::PerCpu
         && format == HostfileFormat::OpenMpi
         && let Some(names) =
-            names(|share| physical_cores::from_host(share.host).is_some_and(|cores| cores < share.jobs()))
+            names(|share| physical_cores::from_host(share.host).is_some_and(|cores| cores < share.pending_job_count()))
     {
         console.warn(format_args!(
             "-q counts hardware threads on {names}, but Open MPI binds to cores; use -s cores, or mpirun --use-hwthread-cpus"
@@ -196,7 +202,7 @@ fn resolve_slots(args: &MpigenArgs) -> Result<SlotsPerHost, Failure> {
     }
 }
 
-fn requested_size(args: &MpigenArgs) -> Result<SlotRequest, Failure> {
+fn slot_request_from_args(args: &MpigenArgs) -> Result<SlotRequest, Failure> {
     let count = args.num.map(|Count(count)| count);
     match (args.cpus, count) {
         (false, count) => Ok(SlotRequest::Hosts(count.unwrap_or(1) as usize)),
@@ -215,16 +221,16 @@ fn host_entries_for(
     hosts: &[&HostView],
     table: &HostTable,
     format: HostfileFormat,
-    naming: Naming,
+    naming: HostNamingMode,
     args: &MpigenArgs,
     console: &Console,
 ) -> Result<Vec<String>, Failure> {
     let name_context = match naming {
-        Naming::Names => gather_name_context(hosts, format),
-        Naming::Addresses => NameContext::default(),
+        HostNamingMode::Names => gather_name_context(hosts, format),
+        HostNamingMode::Addresses => NameResolutionContext::default(),
     };
     let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_context);
-    let mut hosts_by_problem: BTreeMap<NameProblem, Vec<&HostView>> = BTreeMap::new();
+    let mut hosts_by_problem: BTreeMap<HostNameProblem, Vec<&HostView>> = BTreeMap::new();
     let mut unwritable = Vec::new();
     let mut hosts_by_entry: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
     for (host, entry) in hosts.iter().zip(&entries) {
@@ -245,7 +251,7 @@ fn host_entries_for(
             (HostfileFormat::Slurm, _) => console.warn(format_args!(
                 "check that {names} matches a NodeName in slurm.conf (scontrol show nodes), or use --exclude: {problem}"
             )),
-            (_, NameProblem::LookupTimedOut) => {
+            (_, HostNameProblem::LookupTimedOut) => {
                 console.warn(format_args!(
                     "{problem} within {} ms: using addresses for {names}",
                     LOOKUP_TIMEOUT.as_millis()
@@ -255,7 +261,7 @@ fn host_entries_for(
             _ => {}
         }
     }
-    if format == HostfileFormat::Slurm && naming == Naming::Addresses {
+    if format == HostfileFormat::Slurm && naming == HostNamingMode::Addresses {
         console.warn("Slurm needs node names, not addresses; omit -I");
     }
     if format == HostfileFormat::OpenMpi
@@ -274,15 +280,15 @@ fn host_entries_for(
     Ok(entries.into_iter().filter_map(|entry| entry.text).collect())
 }
 
-fn gather_name_context(hosts: &[&HostView], format: HostfileFormat) -> NameContext {
-    NameContext {
+fn gather_name_context(hosts: &[&HostView], format: HostfileFormat) -> NameResolutionContext {
+    NameResolutionContext {
         local_name: gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
         local_ids: hosts.iter().filter(|host| is_local(host.address)).map(|host| host.id).collect(),
         resolved: resolver::resolve_all(host_naming::names_to_look_up(hosts, format), LOOKUP_TIMEOUT),
     }
 }
 
-fn unsupported_address_error(hosts: &[&HostView], format: HostfileFormat, problem: Option<NameProblem>) -> Failure {
+fn unsupported_address_error(hosts: &[&HostView], format: HostfileFormat, problem: Option<HostNameProblem>) -> Failure {
     let message = format!("{format} host files cannot hold the IPv6 address of {}", list_names(hosts));
     match problem {
         None => Failure::new(Exit::Usage, message, "omit -I, or choose another --format"),

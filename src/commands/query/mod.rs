@@ -14,17 +14,17 @@ use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostCounts, HostQuery, TableReply, no_eligible_host_error};
+use crate::cli::host_query::{HostCounts, HostQuery, HostTableReply, no_eligible_host_error};
 use crate::cli::reminder;
 use crate::cli::render::monitoring::MonitoringFormat;
-use crate::cli::render::names::Naming;
-use crate::cli::render::{self, Style, table};
+use crate::cli::render::names::HostNamingMode;
+use crate::cli::render::{self, ColourStyle, table};
 use crate::cli::settings::LoadedSettings;
 use crate::cli::watch::{self, RenderedOutput};
 use crate::client::HostTable;
 use crate::config::values::{Count, Seconds};
 use crate::facts::{self, FIELDS, Field};
-use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
+use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::model::{BlockedOperation, HostView};
 use crate::scheduler::placement::{Filter, Policy, Ranking, SortKey};
 use args::{CompletionKind, FieldArg, OutputFormat, QueryArgs};
@@ -36,8 +36,8 @@ const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(100);
 enum Format {
     /// These columns, or the default ones if empty.
     Table(Vec<Field>),
-    Names(Naming),
-    Folded(Naming),
+    Names(HostNamingMode),
+    Folded(HostNamingMode),
     Json(Vec<Field>),
     Csv(Vec<Field>),
     Count,
@@ -47,8 +47,8 @@ enum Format {
 struct Listing {
     format: Format,
     /// Whether hosts are shown by name or address.
-    naming: Naming,
-    style: Style,
+    naming: HostNamingMode,
+    style: ColourStyle,
     query: HostQuery,
     count: Option<usize>,
     sort: Vec<SortKey>,
@@ -78,11 +78,11 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
             (true, is_match) => is_match.map(|is_match| if is_match { Exit::Success } else { Exit::NoEligibleHost }),
             (false, is_match) => is_match
                 .map(|is_match| if is_match { Exit::Success } else { Exit::Failed })
-                .map_err(Failure::with_limit_exit_code),
+                .map_err(Failure::with_general_failure_exit_code),
         };
     }
     if let Some(time_arg) = &args.at {
-        return history::run_query_at(time_arg, &args, console);
+        return history::run_query_at_past_time(time_arg, &args, console);
     }
     let interval = args.watch.map(watch_interval).transpose()?;
     if let Some(format) = monitoring_format(&args) {
@@ -97,7 +97,11 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         let mut listing = Listing::new(&args, console)?;
         let reserved_reply = Cell::new(None);
         if args.wait.is_some() {
-            let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), Purpose::Listing);
+            let mut reserver = ReservationRequester::new(
+                args.choose.gpu.as_ref(),
+                to_wait_limit(args.wait),
+                ReservationPurpose::Listing,
+            );
             let host_count = listing.count.unwrap_or(1);
             reserved_reply.set(Some(reserver.wait_for_hosts(&mut listing.query, host_count, |_| 0, console)?));
         }
@@ -107,10 +111,10 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
             let mut reply = reserved_reply.take().map_or_else(|| listing.query.fetch(), Ok)?;
             let environment = &listing.query.settings.environment;
             reply.warnings.extend(
-                is_interactive.then(|| reminder::open_network_warning(&mut reply.client, environment)).flatten(),
+                is_interactive.then(|| reminder::missing_cluster_key_warning(&mut reply.client, environment)).flatten(),
             );
             let older_hosts =
-                is_interactive.then(|| reminder::older_hosts_warning(&reply.table.hosts, environment)).flatten();
+                is_interactive.then(|| reminder::old_version_hosts_warning(&reply.table.hosts, environment)).flatten();
             reply.warnings.extend(older_hosts);
             Ok(listing.render(reply))
         })
@@ -180,16 +184,16 @@ impl Listing {
             query,
             count: args.num.map(|Count(count)| count as usize),
             sort: args.sort.clone(),
-            include_unavailable: args.all || args.choose.filters.iter().any(Filter::requires_unavailable),
+            include_unavailable: args.all || args.choose.filters.iter().any(Filter::matches_only_unavailable_hosts),
             only_self: args.only_self,
         })
     }
 
-    fn render(&self, reply: TableReply) -> RenderedOutput {
-        let TableReply { mut table, mut warnings, .. } = reply;
+    fn render(&self, reply: HostTableReply) -> RenderedOutput {
+        let HostTableReply { mut table, mut warnings, .. } = reply;
         // The history has no addresses to print.
-        if self.include_unavailable && !self.only_self && self.naming == Naming::Names {
-            down_hosts::add(&self.query, &mut table);
+        if self.include_unavailable && !self.only_self && self.naming == HostNamingMode::Names {
+            down_hosts::append_expired_hosts(&self.query, &mut table);
         }
         let ranking = self.query.rank(&table);
         let is_selected = |host: &&HostView| !self.only_self || host.id == table.own;
@@ -226,7 +230,7 @@ impl Listing {
         warnings.extend(table.hanging.iter().map(blocked_warning));
         let explanation = self.query.explanation(&ranking, self.naming);
         let shortfall = self.shortfall_error(rows.len(), eligible, &ranking, &table);
-        RenderedOutput { text, explanation, warnings, shortfall }
+        RenderedOutput { text, explanation, warnings, incomplete_result_error: shortfall }
     }
 
     /// The error to report if too few hosts were found.
@@ -246,16 +250,16 @@ impl Listing {
         }
         let counts =
             HostCounts { eligible, rows, min_hosts: usize::from(!self.include_unavailable), requested: self.count };
-        self.query.shortfall_error(&counts, ranking, table)
+        self.query.host_shortage_error(&counts, ranking, table)
     }
 }
 
-fn folded_host_list(rows: &[&HostView], naming: Naming) -> String {
+fn folded_host_list(rows: &[&HostView], naming: HostNamingMode) -> String {
     if rows.is_empty() {
         return String::new();
     }
     let names: Vec<String> = rows.iter().map(|host| naming.format_host(host)).collect();
-    render::fold::fold(names.iter().map(String::as_str)) + "\n"
+    render::fold::fold_host_names(names.iter().map(String::as_str)) + "\n"
 }
 
 /// The monitoring plugin format, if one was requested.
@@ -267,8 +271,8 @@ fn monitoring_format(args: &QueryArgs) -> Option<MonitoringFormat> {
     }
 }
 
-fn naming(args: &QueryArgs) -> Naming {
-    if args.ip { Naming::Addresses } else { Naming::Names }
+fn naming(args: &QueryArgs) -> HostNamingMode {
+    if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names }
 }
 
 fn resolve_format(args: &QueryArgs, console: &Console) -> Result<Format, Failure> {

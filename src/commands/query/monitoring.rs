@@ -6,7 +6,7 @@ use super::args::QueryArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::monitoring::{CountedHosts, MonitoringFormat, MonitoringState, format_status_line};
+use crate::cli::render::monitoring::{HostCountCheck, MonitoringFormat, MonitoringState, format_status_line};
 use crate::config::values::Count;
 use crate::facts::{Problem, Severity};
 use crate::model::parse::hostlist::natural_order;
@@ -70,11 +70,11 @@ fn evaluate(
     let required = args.choose.min.or(args.num);
     let hosts = if query.has_constraints() || required.is_some() {
         let required = required.map_or(1, |Count(required)| required as usize);
-        CountedHosts::for_availability(query.rank(&table).eligible.len(), known_count, required)
+        HostCountCheck::for_availability(query.rank(&table).eligible.len(), known_count, required)
     } else if let Some(max_down) = args.max_down {
-        CountedHosts::for_max_down(alive, known_count, max_down)
+        HostCountCheck::for_max_down(alive, known_count, max_down)
     } else {
-        CountedHosts::for_liveness(alive, known_count)
+        HostCountCheck::for_liveness(alive, known_count)
     };
     let mut problems: Vec<_> = table
         .hosts

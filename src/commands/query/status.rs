@@ -7,11 +7,11 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::status::KeySetupCommands;
-use crate::cli::render::{self, Style};
+use crate::cli::render::{self, ColourStyle};
 use crate::cli::settings::LoadedSettings;
 use crate::cli::watch::RenderedOutput;
 use crate::client::{Client, DaemonEndpoint, DaemonSelector};
-use crate::cluster::session::Reject;
+use crate::cluster::session::RejectReason;
 use crate::config::Environment;
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::model::{HostState, StateCounts};
@@ -20,7 +20,7 @@ use crate::os::services::ServiceManager;
 /// The output format.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StatusFormat {
-    Text(Style),
+    Text(ColourStyle),
     Json,
 }
 
@@ -49,21 +49,21 @@ pub(crate) fn fetch_status(
     let text = match format {
         StatusFormat::Json => render::json::status(&status),
         StatusFormat::Text(style) => {
-            count_expired(settings, daemon, &mut status.hosts);
-            let explain = |reason: &str| Reject::from_name(reason).map(Reject::explanation);
+            add_down_hosts_from_history(settings, daemon, &mut status.hosts);
+            let explain = |reason: &str| RejectReason::from_name(reason).map(RejectReason::explanation);
             let key_instructions = key_setup_instructions(client.daemon(), status.pid, &settings.environment);
             render::status::status(&status, &key_instructions, explain, style)
         }
     };
-    Ok(RenderedOutput { text, explanation: String::new(), warnings, shortfall: None })
+    Ok(RenderedOutput { text, explanation: String::new(), warnings, incomplete_result_error: None })
 }
 
 /// Adds the down hosts that only the history knows. JSON keeps the daemon's own counts.
-fn count_expired(settings: &LoadedSettings, daemon: &DaemonSelector, counts: &mut StateCounts) {
-    let Some(down) = down_hosts::fetch(settings, daemon).filter(|down| !down.is_empty()) else { return };
+fn add_down_hosts_from_history(settings: &LoadedSettings, daemon: &DaemonSelector, counts: &mut StateCounts) {
+    let Some(down) = down_hosts::fetch_expired_hosts(settings, daemon).filter(|down| !down.is_empty()) else { return };
     let Ok((_, mut table, _)) = settings.request(daemon, Client::hosts) else { return };
     let table_len = table.hosts.len();
-    down_hosts::merge(&mut table, &down);
+    down_hosts::merge_expired_hosts(&mut table, &down);
     for host in &table.hosts[table_len..] {
         if host.state == HostState::Left {
             counts.left += 1;

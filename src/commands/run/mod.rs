@@ -8,14 +8,14 @@ use std::{env, process};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::Count;
-use crate::launch::job::caller::foreground::{self, Shape};
+use crate::launch::job::caller::foreground::{self, SingleOrMultiRank};
 use crate::launch::job::caller::signals::SignalRelay;
 use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::caller::terminal;
 use crate::launch::launcher::add_port_hint;
-use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
+use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use args::RunArgs;
-use prepare::{Usage, exit_timeout, prepare};
+use prepare::{JobLaunchMode, exit_timeout, prepare_job};
 
 /// Runs the job and exits with its status. Returns only if peermon itself fails.
 pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
@@ -26,24 +26,31 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let host_count = args.num.map(|Count(count)| count as usize);
-    let (mut plan, launcher) =
-        prepare(&args.job, args.lost_after, host_count.map_or(Usage::Single, Usage::Ranks), console)?;
-    plan.forwards.clone_from(&args.forwards);
+    let (mut plan, launcher) = prepare_job(
+        &args.job,
+        args.lost_after,
+        host_count.map_or(JobLaunchMode::Single, JobLaunchMode::Ranks),
+        console,
+    )?;
+    plan.port_forwards.clone_from(&args.forwards);
     plan.announces_host = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {
         let is_shell = plan.spec.command.is_empty();
         if is_shell {
             plan.spec.command.push(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or("/bin/sh".into()));
         }
-        plan.spec.terminal = terminal::describe(is_shell);
+        plan.spec.terminal = terminal::local_terminal_spec(is_shell);
         if plan.spec.terminal.is_none() {
             console.warn("-t: the job gets no terminal, because standard input is not one");
         }
     }
     let gpus = args.job.choose.gpu.as_ref();
-    let shape = host_count.map_or(Shape::Single, |_| Shape::Ranks { gpus_per_host: gpus.map(|request| request.count) });
+    let shape = host_count.map_or(SingleOrMultiRank::Single, |_| SingleOrMultiRank::Ranks {
+        gpus_per_host: gpus.map(|request| request.count),
+    });
     let wait_limit = to_wait_limit((!args.no_wait).then_some(args.wait.flatten()));
-    let reserver = Reserver::new(gpus, wait_limit, Purpose::Job).with_host_count(host_count.unwrap_or(1));
+    let reserver =
+        ReservationRequester::new(gpus, wait_limit, ReservationPurpose::Job).with_host_count(host_count.unwrap_or(1));
     let signals = SignalRelay::install(exit_timeout(&plan), console).map_err(io_failure("handle signals"))?;
     let status = foreground::run(&plan, shape, launcher, reserver, &signals)?;
     Ok(signals.finish(status, console))

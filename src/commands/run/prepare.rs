@@ -15,13 +15,13 @@ use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::frames::{self, JobSpec, Role};
 use crate::launch::launcher::Launcher;
-use crate::launch::ssh::command::Login;
+use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::options::SshOptions;
 use crate::model::parse::size;
 use crate::scheduler::placement::Policy;
 
 /// Three heartbeats.
-const MIN_LOST_AFTER: Duration = Duration::from_secs(3);
+const MIN_HOST_LOST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Enough for 5,000 hosts.
 const OPEN_FILES_LIMIT: rlim_t = 16_384;
@@ -31,30 +31,36 @@ const SHUTDOWN_MARGIN: Duration = Duration::from_secs(10);
 
 /// What the jobs are for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Usage {
+pub(crate) enum JobLaunchMode {
     Single,
     Ranks(usize),
     Workers,
 }
 
 /// Call this first, because it may execute the program again to hide the values of `--env`.
-pub(crate) fn prepare<'a>(
+pub(crate) fn prepare_job<'a>(
     args: &JobArgs,
     WaitTime(lost_after): WaitTime,
-    usage: Usage,
+    usage: JobLaunchMode,
     console: &'a Console,
 ) -> Result<(JobPlan, Launcher<'a>), Failure> {
-    environment::hide_values(&args.env, args.command.len()).map_err(io_failure("hide the values of --env"))?;
-    if lost_after < MIN_LOST_AFTER {
-        return Err(Failure::new(Exit::Usage, format_args!("--lost-after must be at least {MIN_LOST_AFTER:?}"), ""));
+    environment::hide_values_from_argv(&args.env, args.command.len())
+        .map_err(io_failure("hide the values of --env"))?;
+    if lost_after < MIN_HOST_LOST_TIMEOUT {
+        return Err(Failure::new(
+            Exit::Usage,
+            format_args!("--lost-after must be at least {MIN_HOST_LOST_TIMEOUT:?}"),
+            "",
+        ));
     }
-    check_misplaced_value(args)?;
-    let context = CallerContext::capture(&args.env, matches!(usage, Usage::Ranks(_))).map_err(|name| {
+    reject_value_after_ranking_flag(args)?;
+    let context = CallerContext::capture(&args.env, matches!(usage, JobLaunchMode::Ranks(_))).map_err(|name| {
         Failure::new(Exit::Usage, format!("--env: {name} is not set"), format!("export it, or use --env {name}=VALUE"))
     })?;
-    let directory = environment::directory(args.chdir.as_deref()).map_err(io_failure("find the current directory"))?;
+    let directory =
+        environment::working_directory(args.chdir.as_deref()).map_err(io_failure("find the current directory"))?;
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let is_concurrent = !matches!(usage, Usage::Single | Usage::Ranks(1));
+    let is_concurrent = !matches!(usage, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
     if is_concurrent {
         // Each login needs three descriptors. If this fails, starting ssh reports the limit.
         let _ = getrlimit(Resource::RLIMIT_NOFILE)
@@ -80,15 +86,15 @@ pub(crate) fn prepare<'a>(
         export: args.export.or(query.settings.files.ssh.export).unwrap_or_default(),
         daemon: query.daemon.clone(),
         gpus_by_uuid: args.gpu_uuid,
-        forwards: Vec::new(),
+        port_forwards: Vec::new(),
         is_concurrent,
         is_watched: console.is_terminal(),
         announces_host: false,
-        has_explained_export: AtomicBool::new(false),
+        has_printed_export_notice: AtomicBool::new(false),
         console: console.clone(),
     };
     let JobArgs { login, options, config, .. } = args.clone();
-    let login = Login::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
+    let login = LoginSettings::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
     let mut launcher = Launcher::new(query, login, console);
     launcher.verbose = args.verbose;
     launcher.should_probe &= !args.no_probe;
@@ -101,7 +107,7 @@ pub(crate) fn exit_timeout(plan: &JobPlan) -> Duration {
 }
 
 /// `--mem` and `--cpu` choose a ranking and take no value, so the number in `--mem 8G` would become the command.
-fn check_misplaced_value(args: &JobArgs) -> Result<(), Failure> {
+fn reject_value_after_ranking_flag(args: &JobArgs) -> Result<(), Failure> {
     let Some(value) = args.command.first().and_then(|word| word.to_str()).filter(|word| size::bytes(word).is_ok())
     else {
         return Ok(());

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::Reporter;
+use super::FactReporter;
 use crate::config::sense::CheckAction;
-use crate::facts::{CheckLevel, CheckResult, HostFacts, disk_check_name};
+use crate::facts::{HealthCheckLevel, HealthCheckResult, HostFacts, disk_check_name};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::process::privileges;
@@ -18,7 +18,7 @@ use crate::sensors::programs::{FactProgram, ProgramError, list};
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A problem is reported after this many consecutive runs have found it.
-const CONFIRMATION_RUNS: u32 = 3;
+const RUNS_TO_CONFIRM_PROBLEM: u32 = 3;
 
 /// Nagios' plugin API: exit codes.
 const EXIT_WARNING: i32 = 1;
@@ -34,11 +34,11 @@ enum CheckSource {
 }
 
 #[derive(Debug)]
-struct HostCheck {
+struct HealthCheckState {
     source: CheckSource,
     next_run: Timestamp,
     /// The latest problem, found in the last `consecutive_runs` runs.
-    problem: Option<(CheckLevel, String)>,
+    problem: Option<(HealthCheckLevel, String)>,
     consecutive_runs: u32,
     /// The last problem that was logged, so that it is not repeated on every run.
     last_logged: Option<String>,
@@ -48,15 +48,15 @@ struct HostCheck {
 
 /// All checks of this machine.
 #[derive(Debug)]
-pub(super) struct Checks {
+pub(super) struct HealthChecks {
     dir: PathBuf,
     built_in: Vec<CheckSource>,
-    checks: Vec<HostCheck>,
+    checks: Vec<HealthCheckState>,
     /// How many results did not fit in the last report.
     omitted: usize,
 }
 
-impl Checks {
+impl HealthChecks {
     pub fn new(dir: &Path, enabled: &[(BuiltInCheck, CheckAction)], paths: &BTreeMap<String, PathBuf>) -> Self {
         let mut built_in: Vec<_> =
             enabled.iter().map(|(check, action)| CheckSource::BuiltIn(*check, *action)).collect();
@@ -72,13 +72,13 @@ impl Checks {
     }
 
     /// Runs the checks that are due and returns when the next one is.
-    pub fn run(&mut self, machine: &LocalMachine, reporter: &Reporter) -> Option<Timestamp> {
+    pub fn run(&mut self, machine: &LocalMachine, reporter: &FactReporter) -> Option<Timestamp> {
         let built_in = self.built_in.iter().cloned();
         let sources: Vec<CheckSource> = built_in.chain(list(&self.dir).into_iter().map(CheckSource::Program)).collect();
         self.checks.retain(|check| sources.contains(&check.source));
         for source in sources {
             if self.checks.iter().all(|check| check.source != source) {
-                self.checks.push(HostCheck {
+                self.checks.push(HealthCheckState {
                     source,
                     next_run: Timestamp::default(),
                     problem: None,
@@ -100,13 +100,13 @@ impl Checks {
 
     /// Adds the confirmed problems to `facts`.
     pub fn add_to(&mut self, facts: &mut HostFacts) {
-        let confirmed = self.checks.iter().filter(|check| check.consecutive_runs >= CONFIRMATION_RUNS);
+        let confirmed = self.checks.iter().filter(|check| check.consecutive_runs >= RUNS_TO_CONFIRM_PROBLEM);
         let problems = confirmed.filter_map(|check| Some((check.problem.as_ref()?, check.source.name())));
         let mut results: Vec<_> =
-            problems.map(|((level, message), name)| CheckResult::new(*level, &name, message)).collect();
+            problems.map(|((level, message), name)| HealthCheckResult::new(*level, &name, message)).collect();
         results.sort_by_key(|result| result.level);
         results.reverse();
-        let omitted = CheckResult::add_all_to(&results, facts);
+        let omitted = HealthCheckResult::add_all_to(&results, facts);
         if std::mem::replace(&mut self.omitted, omitted) < omitted {
             super::log(format_args!("too many checks fail; {omitted} of them cannot be reported"));
         }
@@ -123,20 +123,21 @@ impl CheckSource {
     }
 }
 
-impl HostCheck {
+impl HealthCheckState {
     /// Returns the time until the next run.
-    fn run(&mut self, machine: &LocalMachine, reporter: &Reporter) -> Duration {
+    fn run(&mut self, machine: &LocalMachine, reporter: &FactReporter) -> Duration {
         let mut warning = None;
         let (result, interval) = match &self.source {
             CheckSource::BuiltIn(check, action) => {
-                let level = if *action == CheckAction::Drain { CheckLevel::Failing } else { CheckLevel::Warning };
+                let level =
+                    if *action == CheckAction::Drain { HealthCheckLevel::Failing } else { HealthCheckLevel::Warning };
                 let outcome =
                     if *check == BuiltInCheck::Gpu { reporter.check_gpu_driver() } else { check.run(machine) };
                 (outcome.map(|message| message.map(|message| (level, message))), CHECK_INTERVAL)
             }
             CheckSource::Dir(_, path) => {
                 let outcome = self.dir_check.get_or_insert_with(|| DirCheck::new(path.clone())).run();
-                (outcome.map(|message| message.map(|message| (CheckLevel::Warning, message))), CHECK_INTERVAL)
+                (outcome.map(|message| message.map(|message| (HealthCheckLevel::Warning, message))), CHECK_INTERVAL)
             }
             CheckSource::Program(path) => run_program(path, &mut warning),
         };
@@ -158,18 +159,21 @@ impl HostCheck {
 }
 
 /// Returns a program's result and the time until its next run.
-fn run_program(path: &Path, warning: &mut Option<String>) -> (Result<Option<(CheckLevel, String)>, String>, Duration) {
+fn run_program(
+    path: &Path,
+    warning: &mut Option<String>,
+) -> (Result<Option<(HealthCheckLevel, String)>, String>, Duration) {
     let program = match FactProgram::open(path, privileges::current_uid()) {
         Ok(program) => program,
         Err(error) => return (Err(error.to_string()), Duration::from_secs(60)),
     };
     warning.clone_from(&program.warning);
-    let result = program.run_raw().and_then(|(status, text)| {
+    let result = program.run_without_parsing().and_then(|(status, text)| {
         let message = text.lines().next().unwrap_or_default().trim().to_owned();
         match status.code() {
             Some(0) => Ok(None),
-            Some(EXIT_WARNING) => Ok(Some((CheckLevel::Warning, message))),
-            Some(EXIT_CRITICAL) => Ok(Some((CheckLevel::Failing, message))),
+            Some(EXIT_WARNING) => Ok(Some((HealthCheckLevel::Warning, message))),
+            Some(EXIT_CRITICAL) => Ok(Some((HealthCheckLevel::Failing, message))),
             _ => Err(ProgramError::Failed(status)),
         }
     });

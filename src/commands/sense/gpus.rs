@@ -15,7 +15,7 @@ use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{Reporter, log};
+use super::{FactReporter, log};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::notifications::on_sample_request;
@@ -25,19 +25,19 @@ use crate::facts::{DriverFault, GpuState, Gpus, HostFacts};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::sensors::LocalMachine;
-use crate::sensors::gpu::{self, FreeRule, GpuReader, KnownCards};
+use crate::sensors::gpu::{self, FreeGpuThresholds, GpuReader, KnownCards};
 
 /// The time between readings while GPUs are in use or in demand.
-const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);
+const ACTIVE_READING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The reader exits after this long without a busy GPU or a request.
 const IDLE_AFTER: Duration = Duration::from_secs(600);
 
 /// The time between readings after that.
-const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+const IDLE_READING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The least time between readings, however many are requested.
-const MIN_INTERVAL: Duration = Duration::from_millis(50);
+const MIN_READING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A driver that takes longer has hung.
 const READING_TIMEOUT: Duration = Duration::from_secs(15);
@@ -47,8 +47,8 @@ const READING_TIMEOUT: Duration = Duration::from_secs(15);
 const TIMEOUT_PER_CARD: Duration = Duration::from_secs(9);
 
 /// The bounds of the exponential backoff after a reader has failed.
-const RETRY_MIN: Duration = Duration::from_secs(60);
-const RETRY_MAX: Duration = Duration::from_secs(3_600);
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(60);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(3_600);
 
 /// The reader: prints readings until the GPUs have been idle for long, or with `exit_if_idle` if they are idle now.
 pub(super) fn run_reader_loop(
@@ -57,8 +57,8 @@ pub(super) fn run_reader_loop(
     exit_if_idle: bool,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let default = FreeRule::default();
-    let rule = FreeRule {
+    let default = FreeGpuThresholds::default();
+    let rule = FreeGpuThresholds {
         memory_percent: settings.gpu_idle_memory.map_or(default.memory_percent, |percent| percent.min(100)),
         processes: settings.gpu_idle_processes.unwrap_or(default.processes),
     };
@@ -76,8 +76,8 @@ pub(super) fn run_reader_loop(
             return Ok(Exit::Success);
         }
         let finished = clock::now();
-        is_requested = requests.recv_timeout(ACTIVE_INTERVAL).is_ok();
-        thread::sleep(MIN_INTERVAL.saturating_sub(clock::now().since(finished)));
+        is_requested = requests.recv_timeout(ACTIVE_READING_INTERVAL).is_ok();
+        thread::sleep(MIN_READING_INTERVAL.saturating_sub(clock::now().since(finished)));
         requests.try_iter().for_each(drop);
     }
 }
@@ -97,40 +97,41 @@ impl IdleTimer {
 }
 
 /// The supervisor: reports readings to the daemon for as long as the machine has GPUs.
-pub(super) fn supervise(machine: &LocalMachine, proc_root: &Path, reporter: &Reporter) {
+pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, reporter: &FactReporter) {
     let use_integrated = reporter.settings.files.sense.gpu_integrated.unwrap_or(false);
     let has_gpus = if use_integrated { gpu::has_any_gpu } else { gpu::has_discrete_gpu };
     let (sender, events) = channel::unbounded();
     let request_sender = sender.clone();
     on_sample_request(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {
-        drop(request_sender.send(Event::Request))
+        drop(request_sender.send(SupervisorEvent::Request))
     });
-    let mut supervisor = Supervisor {
+    let mut supervisor = GpuReaderSupervisor {
         machine,
         proc_root,
         reporter,
         sender,
         events,
-        known_cards: KnownCards::default(),
+        known_gpus: KnownCards::default(),
         last_gpus: Gpus::default(),
     };
-    let (mut retry_delay, mut exit_if_idle) = (RETRY_MIN, false);
+    let (mut retry_delay, mut exit_if_idle) = (RETRY_DELAY_MIN, false);
     while has_gpus(machine) {
         match supervisor.run_reader(exit_if_idle) {
-            Ok(ReaderExit::RequestPending) => (retry_delay, exit_if_idle) = (RETRY_MIN, false),
+            Ok(ReaderExit::RequestPending) => (retry_delay, exit_if_idle) = (RETRY_DELAY_MIN, false),
             Ok(ReaderExit::Idle) => {
-                (retry_delay, exit_if_idle) = (RETRY_MIN, supervisor.events.recv_timeout(IDLE_INTERVAL).is_err())
+                (retry_delay, exit_if_idle) =
+                    (RETRY_DELAY_MIN, supervisor.events.recv_timeout(IDLE_READING_INTERVAL).is_err())
             }
             Err(error) => {
                 log(format_args!("cannot read the GPUs: {error}; retrying in {} s", retry_delay.as_secs()));
-                supervisor.report_stuck_for(retry_delay);
-                retry_delay = (retry_delay * 2).min(RETRY_MAX);
+                supervisor.report_stuck_driver_for(retry_delay);
+                retry_delay = (retry_delay * 2).min(RETRY_DELAY_MAX);
             }
         }
     }
 }
 
-enum Event {
+enum SupervisorEvent {
     /// The daemon wants a fresh reading.
     Request,
     Reading(Gpus),
@@ -144,35 +145,35 @@ enum ReaderExit {
     RequestPending,
 }
 
-struct Supervisor<'a> {
+struct GpuReaderSupervisor<'a> {
     machine: &'a LocalMachine,
     proc_root: &'a Path,
-    reporter: &'a Reporter,
-    sender: Sender<Event>,
-    events: Receiver<Event>,
-    known_cards: KnownCards,
+    reporter: &'a FactReporter,
+    sender: Sender<SupervisorEvent>,
+    events: Receiver<SupervisorEvent>,
+    known_gpus: KnownCards,
     last_gpus: Gpus,
 }
 
-impl Supervisor<'_> {
+impl GpuReaderSupervisor<'_> {
     /// Starts a reader and relays requests and readings until it exits.
     fn run_reader(&mut self, exit_if_idle: bool) -> io::Result<ReaderExit> {
         let mut reader = self.start_reader(exit_if_idle)?;
         let mut input = reader.stdin.take().expect("stdin is piped");
         let card_count = u8::try_from(gpu::nvidia_card_count(self.machine)).unwrap_or(u8::MAX);
-        let timeout = ACTIVE_INTERVAL + READING_TIMEOUT + TIMEOUT_PER_CARD * u32::from(card_count);
+        let timeout = ACTIVE_READING_INTERVAL + READING_TIMEOUT + TIMEOUT_PER_CARD * u32::from(card_count);
         let (mut last_reading_at, mut was_requested, mut is_forwarded) = (clock::now(), false, false);
         loop {
             let remaining = timeout.checked_sub(clock::now().since(last_reading_at));
             match remaining.and_then(|remaining| self.events.recv_timeout(remaining).ok()) {
-                Some(Event::Request) => {
+                Some(SupervisorEvent::Request) => {
                     // If the write fails, the reader is exiting and `Closed` follows.
                     let _ = input.write_all(b"\n");
                     is_forwarded = true;
                 }
-                Some(Event::Reading(gpus)) => {
+                Some(SupervisorEvent::Reading(gpus)) => {
                     let had_processes = self.last_gpus.list.iter().any(|gpu| !gpu.compute_pids.is_empty());
-                    self.last_gpus = self.known_cards.fill_in(self.machine, gpus);
+                    self.last_gpus = self.known_gpus.complete_from_previous_reading(self.machine, gpus);
                     self.report(&self.last_gpus);
                     let processes = gpu::compute_processes(self.machine, &self.last_gpus);
                     if had_processes || !processes.is_empty() {
@@ -181,7 +182,7 @@ impl Supervisor<'_> {
                     // This reading may have begun before the request, so only the next one certainly answers it.
                     (last_reading_at, was_requested, is_forwarded) = (clock::now(), is_forwarded, false);
                 }
-                Some(Event::Closed) => {
+                Some(SupervisorEvent::Closed) => {
                     return match reader.wait()? {
                         status if !status.success() => Err(io::Error::other(format!("the reader failed ({status})"))),
                         _ if was_requested || is_forwarded => Ok(ReaderExit::RequestPending),
@@ -205,7 +206,10 @@ impl Supervisor<'_> {
         let sender = self.sender.clone();
         thread::spawn(move || {
             let readings = output.lines().map_while(Result::ok).filter_map(|line| serde_json::from_str(&line).ok());
-            readings.map(Event::Reading).chain([Event::Closed]).try_for_each(|event| sender.send(event))
+            readings
+                .map(SupervisorEvent::Reading)
+                .chain([SupervisorEvent::Closed])
+                .try_for_each(|event| sender.send(event))
         });
         Ok(reader)
     }
@@ -214,23 +218,23 @@ impl Supervisor<'_> {
     fn terminate(&self, reader: &mut Child) {
         let _ = i32::try_from(reader.id()).map(|pid| kill(Pid::from_raw(pid), Signal::SIGTERM));
         while reader.try_wait().is_ok_and(|status| status.is_none()) {
-            self.report_stuck_for(ACTIVE_INTERVAL);
+            self.report_stuck_driver_for(ACTIVE_READING_INTERVAL);
         }
     }
 
     /// Keeps reporting a stuck driver for `duration`, discarding requests and the failed reader's last output.
-    fn report_stuck_for(&self, duration: Duration) {
+    fn report_stuck_driver_for(&self, duration: Duration) {
         let deadline = clock::now().after(duration);
         while clock::now() < deadline {
             self.report(&Gpus { trouble: Some(DriverFault::Stuck), ..self.last_gpus.clone() });
-            thread::sleep(IDLE_INTERVAL.min(deadline.since(clock::now())));
+            thread::sleep(IDLE_READING_INTERVAL.min(deadline.since(clock::now())));
             self.events.try_iter().for_each(drop);
         }
     }
 
     fn report(&self, gpus: &Gpus) {
         let mut facts = HostFacts::default();
-        gpus.add_to(&mut facts);
+        gpus.add_to_facts(&mut facts);
         self.reporter.submit(&facts);
     }
 }
@@ -240,7 +244,7 @@ mod tests {
     use super::*;
 
     /// The second at which the reader exits if the GPUs are active until second `active_until`.
-    fn exit_time(active_until: u64, exit_if_idle: bool) -> u64 {
+    fn reader_exit_second(active_until: u64, exit_if_idle: bool) -> u64 {
         let start = Timestamp::from_micros(1);
         let mut idle = IdleTimer { last_active: (!exit_if_idle).then_some(start) };
         let has_expired =
@@ -249,8 +253,8 @@ mod tests {
     }
 
     #[test]
-    fn reader_exits_after_ten_idle_minutes() {
-        assert_eq!([0, 5, 1_000].map(|active_until| exit_time(active_until, false)), [600, 600, 1_595]);
-        assert_eq!([0, 5, 1_000].map(|active_until| exit_time(active_until, true)), [0, 600, 1_595]);
+    fn gpu_reader_exits_after_ten_idle_minutes() {
+        assert_eq!([0, 5, 1_000].map(|active_until| reader_exit_second(active_until, false)), [600, 600, 1_595]);
+        assert_eq!([0, 5, 1_000].map(|active_until| reader_exit_second(active_until, true)), [0, 600, 1_595]);
     }
 }

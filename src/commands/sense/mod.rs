@@ -19,12 +19,12 @@ use crate::daemon::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
 use crate::facts::{Gpus, HostFacts};
 use crate::model::reservation::GpuProcess;
 use crate::sensors::checks::{BuiltInCheck, CheckOutcome};
-use crate::sensors::{LocalMachine, Slice};
+use crate::sensors::{LocalMachine, SystemdSlice};
 use args::SenseArgs;
 
 /// Runs until it is terminated or has nothing left to read.
 pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
-    let machine = LocalMachine::new(&args.proc_root, Slice::Host);
+    let machine = LocalMachine::new(&args.proc_root, SystemdSlice::Host);
     let settings = LoadedSettings::load(console)?;
     if args.read {
         return gpus::run_reader_loop(&machine, &settings.files.sense, args.glance, console);
@@ -33,15 +33,15 @@ pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
         exit_on_stdin_close();
     }
     // Sensors may start before their daemon, and must not report to another one instead.
-    let reporter = Reporter { daemon: settings.configured_daemon(&args.client)?.unwrap_or_default(), settings };
+    let reporter = FactReporter { daemon: settings.configured_daemon(&args.client)?.unwrap_or_default(), settings };
     if let Some(dir) = &args.programs {
         let sense = &reporter.settings.files.sense;
         let paths = sense.paths.clone().unwrap_or_default();
-        let checks = checks::Checks::new(&dir.with_file_name(CHECKS_DIR), &enabled_checks(sense), &paths.0);
+        let checks = checks::HealthChecks::new(&dir.with_file_name(CHECKS_DIR), &enabled_checks(sense), &paths.0);
         programs::run(dir, checks, &machine, &reporter, args.once);
         return Ok(Exit::Success);
     }
-    gpus::supervise(&machine, &args.proc_root, &reporter);
+    gpus::supervise_gpu_reader(&machine, &args.proc_root, &reporter);
     Ok(Exit::Success)
 }
 
@@ -62,12 +62,12 @@ fn enabled_checks(settings: &Sense) -> Vec<(BuiltInCheck, CheckAction)> {
 }
 
 /// The helper's access to the daemon.
-struct Reporter {
+struct FactReporter {
     settings: LoadedSettings,
     daemon: DaemonSelector,
 }
 
-impl Reporter {
+impl FactReporter {
     /// Sends `facts`, replacing those sent before. A daemon that is restarting gets them with the next call.
     fn submit(&self, facts: &HostFacts) {
         let mut encoded = facts.metadata_facts.clone();
@@ -95,7 +95,7 @@ impl Reporter {
         let table = daemon.and_then(|mut daemon| daemon.hosts()).map_err(|error| error.to_string())?;
         let local_host = table.hosts.iter().find(|host| host.id == table.own && Gpus::from_host(host).is_some());
         let local_host = local_host.ok_or("the GPU sensor has not reported")?;
-        Ok(Gpus::failure(local_host))
+        Ok(Gpus::failure_message(local_host))
     }
 }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use super::Reporter;
-use super::checks::Checks;
+use super::FactReporter;
+use super::checks::HealthChecks;
 use crate::facts::{CustomFact, HostFacts, add_custom_error, add_custom_facts};
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -18,10 +18,10 @@ use crate::sensors::programs::{FactProgram, ProgramError, list};
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// After this many consecutive failures a program's facts become unknown.
-const MAX_FAILURES: u32 = 3;
+const MAX_CONSECUTIVE_FAILURES: u32 = 3;
 
 /// Problems kept per program, so that one that prints prose cannot flood the log.
-const MAX_PROBLEMS: usize = 8;
+const MAX_PROBLEMS_PER_PROGRAM: usize = 8;
 
 #[derive(Debug, Default)]
 struct ProgramState {
@@ -33,7 +33,7 @@ struct ProgramState {
 }
 
 /// Runs until the process is stopped, or for a single pass if `once` is set.
-pub(super) fn run(dir: &Path, mut checks: Checks, machine: &LocalMachine, reporter: &Reporter, once: bool) {
+pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, reporter: &FactReporter, once: bool) {
     let mut programs: BTreeMap<PathBuf, ProgramState> = BTreeMap::new();
     let mut logged_problems = Vec::new();
     loop {
@@ -50,7 +50,7 @@ pub(super) fn run(dir: &Path, mut checks: Checks, machine: &LocalMachine, report
             state.next_run = now.after(interval);
         }
         let next_check = checks.run(machine, reporter);
-        let (mut facts, problems) = merge(&programs);
+        let (mut facts, problems) = merge_program_facts(&programs);
         for problem in problems.iter().filter(|problem| !logged_problems.contains(*problem)) {
             super::log(format_args!("{}/{problem}", dir.display()));
         }
@@ -85,19 +85,19 @@ impl ProgramState {
             }
             Err(error) => {
                 self.failures += 1;
-                if self.failures >= MAX_FAILURES || matches!(error, ProgramError::Writable(_)) {
+                if self.failures >= MAX_CONSECUTIVE_FAILURES || matches!(error, ProgramError::Writable(_)) {
                     self.facts.iter_mut().for_each(|fact| fact.value = None);
                 }
                 vec![error]
             }
         };
-        self.problems = errors.iter().take(MAX_PROBLEMS).map(ToString::to_string).chain(warning).collect();
+        self.problems = errors.iter().take(MAX_PROBLEMS_PER_PROGRAM).map(ToString::to_string).chain(warning).collect();
         interval
     }
 }
 
 /// Combines the facts and the problems of all programs. If a key repeats, the first program by name wins.
-fn merge(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts, Vec<String>) {
+fn merge_program_facts(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts, Vec<String>) {
     let (mut custom_facts, mut sources, mut problems) = (Vec::<CustomFact>::new(), Vec::new(), Vec::new());
     for (path, state) in programs {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -111,7 +111,7 @@ fn merge(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts, Vec<String>)
     }
     let mut facts = HostFacts::default();
     let published = add_custom_facts(&custom_facts, &mut facts);
-    for (fact, name) in custom_facts.iter().zip(sources).skip(published).take(MAX_PROBLEMS) {
+    for (fact, name) in custom_facts.iter().zip(sources).skip(published).take(MAX_PROBLEMS_PER_PROGRAM) {
         problems.push(format!("{name}: '{}' is dropped: only the first {published} facts fit", fact.key));
     }
     (facts, problems)

@@ -8,10 +8,10 @@ use std::path::Path;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::{UNTRUSTED_LINE_MAX, excerpt};
-use crate::dashboard::web::access::Access;
+use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
+use crate::dashboard::web::access::AccessPolicy;
 use crate::dashboard::web::listener::{ListenAddress, Listener, bind_unix};
-use crate::dashboard::web::routes::Site;
+use crate::dashboard::web::routes::WebApp;
 use crate::dashboard::web::seats::{self, Room};
 use crate::dashboard::web::server;
 use crate::dashboard::web::source::DataSource;
@@ -30,8 +30,8 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
         ));
     }
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let access = Access::new(allowed_networks(args)?, &args.name);
-    let rooms = args.seats.as_deref().map(|path| read_seats(path, console)).transpose()?.unwrap_or_default();
+    let access = AccessPolicy::new(allowed_networks(args)?, &args.name);
+    let rooms = args.seats.as_deref().map(|path| read_room_layouts(path, console)).transpose()?.unwrap_or_default();
     let http = bind(&args.listen, "--listen", args)?;
     let agent =
         args.haproxy_agent.map(|address| bind(&ListenAddress::Tcp(address), "--haproxy-agent", args)).transpose()?;
@@ -49,7 +49,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
         Listener::Unix(_) => console.info(format_args!("listening on {}", args.listen)),
     }
     let show_users = args.people || (args.listen.is_local() && !args.no_people);
-    let Err(error) = server::run(http, agent, access, Site { source: DataSource::new(query), show_users, rooms });
+    let Err(error) = server::run(http, agent, access, WebApp { source: DataSource::new(query), show_users, rooms });
     Err(to_failure(error))
 }
 
@@ -64,7 +64,7 @@ fn bind(address: &ListenAddress, option: &str, args: &ServeArgs) -> Result<Liste
     })
 }
 
-fn read_seats(path: &Path, console: &Console) -> Result<Vec<Room>, Failure> {
+fn read_room_layouts(path: &Path, console: &Console) -> Result<Vec<Room>, Failure> {
     let plan = text_file::read(path).map_err(|error| error.to_string()).and_then(|text| seats::parse(&text));
     let plan = plan.map_err(|error| {
         Failure::new(Exit::Usage, format_args!("cannot read the seat plan {}: {error}", path.display()), "")
@@ -77,9 +77,12 @@ fn read_seats(path: &Path, console: &Console) -> Result<Vec<Room>, Failure> {
 fn check_daemon(query: &HostQuery, rooms: &[Room], args: &ServeArgs, console: &Console) {
     match query.fetch() {
         Ok(reply) => {
-            let unknown = seats::unknown_names(rooms, &reply.table.hosts).join(" ");
+            let unknown = seats::unknown_host_names(rooms, &reply.table.hosts).join(" ");
             if !unknown.is_empty() {
-                console.warn(format_args!("unknown hosts in the seat plan: {}", excerpt(&unknown, UNTRUSTED_LINE_MAX)));
+                console.warn(format_args!(
+                    "unknown hosts in the seat plan: {}",
+                    excerpt(&unknown, UNTRUSTED_LINE_CHARS_MAX)
+                ));
             }
         }
         Err(failure) => {

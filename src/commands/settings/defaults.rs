@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn writing_the_defaults_changes_nothing() {
         let (flags, environment) = (FileSettings::default(), Environment::default());
-        let source = DaemonConfigSources { flags, realm: DaemonScope::System, environment };
+        let source = DaemonConfigSources { flags, scope: DaemonScope::System, environment };
         let paths = source.paths().unwrap();
         let text = DEFAULTS.iter().fold(String::new(), |text, (name, value)| {
             edit::set(&paths.settings, &text, &name.parse().unwrap(), &[(*value).to_owned()]).unwrap()

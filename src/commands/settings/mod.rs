@@ -64,8 +64,11 @@ impl SettingsFile {
     /// Reads the file. A missing file counts as empty unless `--file` names it.
     pub fn open(args: &SettingsFileArgs) -> Result<Self, Failure> {
         let realm = if args.user { DaemonScope::User } else { DaemonScope::System };
-        let source =
-            DaemonConfigSources { flags: FileSettings::default(), realm, environment: Environment::of_process() };
+        let source = DaemonConfigSources {
+            flags: FileSettings::default(),
+            scope: realm,
+            environment: Environment::of_process(),
+        };
         let paths = source.paths().map_err(settings_failure)?;
         let path = args.file.clone().unwrap_or_else(|| paths.settings.clone());
         let text = match text_file::read(&path) {

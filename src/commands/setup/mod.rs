@@ -24,7 +24,7 @@ use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, DaemonSelector, HostTable};
-use crate::config::client::ClientLayer;
+use crate::config::client::DaemonSelectionLayer;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings};
@@ -41,7 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Runs one step.
 pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> {
     match step {
-        SetupStep::Ports { port, client_port } => PortsInUse::snapshot().check_free(*port, *client_port),
+        SetupStep::Ports { port, client_port } => PortsInUse::snapshot().check_ports_free(*port, *client_port),
         SetupStep::Network(args) => network::configure(args, console),
         SetupStep::PrivatePorts => choose_ports(console),
         SetupStep::Next { user, joins: seeds } => {
@@ -58,14 +58,14 @@ struct PortsInUse {
 
 impl PortsInUse {
     fn snapshot() -> Self {
-        Self { udp: udp::sockets().iter().map(|socket| socket.port).collect(), tcp: listeners::ports() }
+        Self { udp: udp::sockets().iter().map(|socket| socket.port).collect(), tcp: listeners::listening_ports() }
     }
 
     fn is_gossip_port_taken(&self, port: Port) -> bool {
         [port.get(), port.next_port()].iter().any(|port| self.udp.contains(port))
     }
 
-    fn check_free(&self, port: Port, client_port: Port) -> Result<Exit, Failure> {
+    fn check_ports_free(&self, port: Port, client_port: Port) -> Result<Exit, Failure> {
         if self.is_gossip_port_taken(port) {
             let message = format!("UDP port {port} or {} is in use", port.next_port());
             let hint = "stop the process (see ss -ulpn), or use another port on all hosts: ./install.sh --port 2288";
@@ -85,7 +85,7 @@ const SETTINGS_TEMPLATE: &str = "# Settings for your private peermon network. Se
 const SEEDS_TEMPLATE: &str = "# Seed hosts, one NAME or ADDRESS:PORT per line. List a few that are usually up.\n";
 
 /// Creates the user's configuration files if they are missing.
-fn create_private_files() -> Result<(), Failure> {
+fn create_private_network_files() -> Result<(), Failure> {
     let settings = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?.path;
     fs::create_dir_all(settings.parent().unwrap_or(Path::new("/")))
         .map_err(|error| write_failure(&settings, &error))?;
@@ -149,7 +149,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
         }
         None => save_port("client.port", Port::CLIENT)?,
     };
-    ports_in_use.check_free(port, client_port).map_err(|failure| {
+    ports_in_use.check_ports_free(port, client_port).map_err(|failure| {
         let hint = format!("stop the process that uses it, or set another port in {}", shell::quote_path(&file.path));
         Failure { hint, ..failure }
     })
@@ -158,10 +158,11 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
 /// Prints the result of the installation. The installer selects the daemon through the environment.
 fn print_next_steps(realm: DaemonScope, seeds: &[String], console: &Console) -> Result<Exit, Failure> {
     let environment = Environment::of_process();
-    let source = DaemonConfigSources { flags: FileSettings::default(), realm, environment: environment.clone() };
+    let source = DaemonConfigSources { flags: FileSettings::default(), scope: realm, environment: environment.clone() };
     let settings = source.read().map_err(settings_failure)?;
-    let daemon = DaemonSelector::resolve(ClientLayer::default(), &environment, &FileSettings::default().client)
-        .unwrap_or_default();
+    let daemon =
+        DaemonSelector::resolve(DaemonSelectionLayer::default(), &environment, &FileSettings::default().client)
+            .unwrap_or_default();
     let fetch_table = || Client::connect(&daemon, &environment).and_then(|mut client| client.hosts()).ok();
     let started = Instant::now();
     let mut latest_table = fetch_table();

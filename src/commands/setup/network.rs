@@ -6,18 +6,18 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
 use super::args::NetworkArgs;
-use super::{add_lines, create_private_files};
+use super::{add_lines, create_private_network_files};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::new_key_file;
-use crate::commands::join::JoinTarget;
+use crate::commands::join::JoiningDaemonConfig;
 use crate::commands::keygen;
 use crate::commands::settings::args::SettingsFileArgs;
 use crate::commands::settings::{SettingsFile, write_failure};
 use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
-use crate::config::{AllowedFiles, valid_ips};
+use crate::config::{AllowedFileTypes, valid_ips};
 use crate::model::INTERFACES;
 use crate::os::fs::{atomic_file, text_file};
 use crate::os::{entropy, shell};
@@ -54,10 +54,10 @@ pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, F
         args.joins.iter().try_for_each(|seed| check_resolves(seed))?;
     }
     if args.user {
-        create_private_files()?;
+        create_private_network_files()?;
     }
     let has_network_options = args.open || args.new_key || args.key_file.is_some() || !args.joins.is_empty();
-    let target = match JoinTarget::for_realm(if args.user { DaemonScope::User } else { DaemonScope::System }) {
+    let target = match JoiningDaemonConfig::for_scope(if args.user { DaemonScope::User } else { DaemonScope::System }) {
         Ok(target) => target,
         // The installer's later settings check reports the error.
         Err(_) if args.upgrade && !has_network_options => return Ok(Exit::Success),
@@ -91,7 +91,7 @@ pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, F
     add_lines(target.seeds_path(), seeds, || files.mark_restart_needed())?;
     files.grant_key_access()?;
     if fs::symlink_metadata(files.key_path).is_err() && !args.image {
-        console.info(format_args!("this network is open: {}", target.describe_open_access()));
+        console.info(format_args!("this network is open: {}", target.describe_keyless_access()));
     }
     Ok(Exit::Success)
 }
@@ -123,7 +123,7 @@ struct NetworkFiles<'a> {
 }
 
 impl<'a> NetworkFiles<'a> {
-    fn open(args: &'a NetworkArgs, target: &'a JoinTarget) -> Result<Self, Failure> {
+    fn open(args: &'a NetworkArgs, target: &'a JoiningDaemonConfig) -> Result<Self, Failure> {
         let settings = SettingsFile::open(&SettingsFileArgs { user: args.user, file: None })?;
         Ok(Self { args, settings, key_path: target.key_path(), valid_ips_path: target.valid_ips_path() })
     }
@@ -150,7 +150,7 @@ impl<'a> NetworkFiles<'a> {
     fn open_to_local_networks(&mut self) -> Result<(), Failure> {
         self.require_key(false)?;
         let is_allowlist_empty =
-            valid_ips::read(self.valid_ips_path, AllowedFiles::Any).is_ok_and(|(list, _)| list.is_empty());
+            valid_ips::read(self.valid_ips_path, AllowedFileTypes::Any).is_ok_and(|(list, _)| list.is_empty());
         let interfaces = is_allowlist_empty.then(|| INTERFACES.to_owned());
         add_lines(self.valid_ips_path, interfaces.as_slice(), || self.mark_restart_needed())
     }
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_source_follows_options_and_existing_key() {
+    fn key_source_depends_on_options_and_existing_key() {
         let defaults = || NetworkArgs::default();
         let with_seed = || NetworkArgs { joins: vec!["node1".to_owned()], ..defaults() };
         let with_key_file = || NetworkArgs { key_file: Some("k".into()), ..with_seed() };

@@ -14,8 +14,8 @@ use args::ShowArgs;
 /// Prints every host with the given name or address.
 pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let mut table = query.fetch_and_warn(console)?.table;
-    down_hosts::add(&query, &mut table);
+    let mut table = query.fetch_and_print_warnings(console)?.table;
+    down_hosts::append_expired_hosts(&query, &mut table);
     let matching: Vec<&HostView> = table.hosts.iter().filter(|host| args.host.matches(host)).collect();
     if matching.is_empty() {
         let host_arg = args.host.to_string();

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_valid_ranges_and_rejects_invalid() {
+    fn range_arguments_parse_only_when_valid() {
         let millis = Duration::from_millis;
         assert_eq!("1..20".parse(), Ok(DelayRange(millis(1), millis(20))));
         assert_eq!("0.5".parse(), Ok(DelayRange(Duration::from_micros(500), Duration::from_micros(500))));

@@ -9,7 +9,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::gossip::HOSTS_MAX;
 use crate::cluster::sim::plot::{self, PlottedRun};
-use crate::cluster::sim::{FULL_SIMULATION_MAX, Partition, Scenario, SimulationResults, SystemModel};
+use crate::cluster::sim::{FULL_SIMULATION_HOSTS_MAX, Partition, Scenario, SimulationResults, SystemModel};
 use crate::config::values::{Count, Percent};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
@@ -95,17 +95,17 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
         hosts,
         interval,
         duration,
-        loss: (to_fraction(args.loss, "--loss")? * 100.0).round() as u32,
+        loss_percent: (to_fraction(args.loss, "--loss")? * 100.0).round() as u32,
         delay: (args.delay.0, args.delay.1),
-        crash_share: to_fraction(args.kill, "--kill")?,
+        crashed_host_fraction: to_fraction(args.kill, "--kill")?,
         partition: args.split.map(|split| Partition {
             count: ((split.fraction * hosts as f64).round() as usize).clamp(1, hosts - 1),
             from: split.start,
             to: split.end,
         }),
-        cut_link_share: to_fraction(args.cut, "--cut")?,
+        cut_link_fraction: to_fraction(args.cut, "--cut")?,
         crashes_per_hour: args.churn.into(),
-        slow_share: to_fraction(args.slow, "--slow")?,
+        slow_host_fraction: to_fraction(args.slow, "--slow")?,
         seed: args.seed.0,
     };
     if system != SystemArg::Peermon {
@@ -114,21 +114,21 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
             let message = "--churn and --split require --system peermon: the other models do not support rejoining";
             return Err(Failure::new(Exit::Usage, message, "remove these options or the other systems"));
         }
-        if hosts > FULL_SIMULATION_MAX {
-            let message = format!("the other systems support at most {FULL_SIMULATION_MAX} hosts");
+        if hosts > FULL_SIMULATION_HOSTS_MAX {
+            let message = format!("the other systems support at most {FULL_SIMULATION_HOSTS_MAX} hosts");
             return Err(Failure::new(
                 Exit::Usage,
                 message,
-                format_args!("use -n {FULL_SIMULATION_MAX} or --system peermon"),
+                format_args!("use -n {FULL_SIMULATION_HOSTS_MAX} or --system peermon"),
             ));
         }
     }
     if !scenario.is_fully_simulated() && !scenario.is_fault_free() {
-        let message = format!("faults cannot be simulated with more than {FULL_SIMULATION_MAX} hosts");
+        let message = format!("faults cannot be simulated with more than {FULL_SIMULATION_HOSTS_MAX} hosts");
         return Err(Failure::new(
             Exit::Usage,
             message,
-            format_args!("use -n {FULL_SIMULATION_MAX} or remove the fault options"),
+            format_args!("use -n {FULL_SIMULATION_HOSTS_MAX} or remove the fault options"),
         ));
     }
     Ok(scenario)

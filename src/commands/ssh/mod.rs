@@ -9,16 +9,16 @@ use std::os::unix::process::CommandExt;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::names::Naming;
+use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, table};
 use crate::config::values::Count;
-use crate::launch::gpu_env::Devices;
+use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::caller::bootstrap;
-use crate::launch::job::ticket::Ticket;
-use crate::launch::launcher::{Connection, Launcher, Selection, add_port_hint};
-use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
+use crate::launch::job::ticket::ReservationTicket;
+use crate::launch::launcher::{Connection, HostSelection, Launcher, add_port_hint};
+use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::launch::ssh::candidates::keep_trusted_names;
-use crate::launch::ssh::command::{Login, SshCommand};
+use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::last_host;
 use crate::scheduler::placement::Policy;
 use args::SshArgs;
@@ -26,7 +26,7 @@ use args::SshArgs;
 /// Lists hosts, prints the ssh command, or executes it. In the last case it returns only on failure.
 pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::from_args(&args.choose_args(), &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console);
-    let query = query.map_err(|failure| host_as_pool_error(args, console).unwrap_or(failure));
+    let query = query.map_err(|failure| host_mistaken_for_pool_error(args, console).unwrap_or(failure));
     let result = query.and_then(|query| match (args.info, args.print) {
         (true, _) => list(args, &query, console),
         (false, true) => print(args, &build_launcher(args, query, console), console),
@@ -37,7 +37,7 @@ pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
 }
 
 /// The error for `alice@node5`, if `node5` is a host and not a pool.
-fn host_as_pool_error(args: &SshArgs, console: &Console) -> Option<Failure> {
+fn host_mistaken_for_pool_error(args: &SshArgs, console: &Console) -> Option<Failure> {
     let target = args.target.as_ref()?;
     let name = target.pool.as_ref()?;
     let query = HostQuery::with_defaults(&args.client, console).ok()?;
@@ -49,22 +49,22 @@ fn host_as_pool_error(args: &SshArgs, console: &Console) -> Option<Failure> {
         .then(|| Failure::new(Exit::Usage, format_args!("'{name}' is a host, not a pool"), hint))
 }
 
-fn naming(args: &SshArgs) -> Naming {
-    if args.ip { Naming::Addresses } else { Naming::Names }
+fn host_naming(args: &SshArgs) -> HostNamingMode {
+    if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names }
 }
 
 fn list(args: &SshArgs, query: &HostQuery, console: &Console) -> Result<Exit, Failure> {
-    let table = query.fetch_and_warn(console)?.table;
+    let table = query.fetch_and_print_warnings(console)?.table;
     let mut ranking = query.rank(&table);
     keep_trusted_names(query, &mut ranking, Some(console));
-    console.print_stderr(&query.explanation(&ranking, naming(args)));
+    console.print_stderr(&query.explanation(&ranking, host_naming(args)));
     let requested = args.num.map(|Count(count)| count as usize);
     query.check_enough_hosts(&ranking, &table, requested)?;
     let rows = ranking.best(requested.unwrap_or(1));
     let text = if args.verbose {
-        table::hosts(&rows, &table::columns(&[], naming(args), &table.hosts), console.style())
+        table::hosts(&rows, &table::columns(&[], host_naming(args), &table.hosts), console.style())
     } else {
-        render::names::hosts(&rows, naming(args))
+        render::names::hosts(&rows, host_naming(args))
     };
     console.print(&text)?;
     Ok(Exit::Success)
@@ -72,24 +72,25 @@ fn list(args: &SshArgs, query: &HostQuery, console: &Console) -> Result<Exit, Fa
 
 fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) -> Launcher<'a> {
     let user = args.target.as_ref().and_then(|target| target.user.clone());
-    let login = Login { user, naming: naming(args), ..Login::new(&query.settings, args.ssh.clone()) };
+    let login =
+        LoginSettings { user, naming: host_naming(args), ..LoginSettings::new(&query.settings, args.ssh.clone()) };
     let mut launcher = Launcher::new(query, login, console);
     launcher.selection = match &args.host {
-        Some(name) => Selection::Named(name.clone()),
-        None if args.back => Selection::Last,
-        None if args.sticky || launcher.query.settings.files.ssh.sticky == Some(true) => Selection::Sticky,
-        None => Selection::Best,
+        Some(name) => HostSelection::Named(name.clone()),
+        None if args.back => HostSelection::Last,
+        None if args.sticky || launcher.query.settings.files.ssh.sticky == Some(true) => HostSelection::Sticky,
+        None => HostSelection::Best,
     };
     launcher.max_candidates = args.num;
     launcher.should_probe &= !args.no_probe;
-    launcher.counts_as_pending = !args.no_pending;
+    launcher.adds_pending_load = !args.no_pending;
     launcher.verbose = args.verbose;
     launcher
 }
 
 fn print(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
     let Connection { host, ssh, .. } = launcher.preview()?;
-    let devices = args.choose.gpu.as_ref().and_then(|request| Devices::first_free(&host, request));
+    let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::first_free(&host, request));
     let wrap = devices.map(|devices| move |command: &[OsString]| devices.remote_command(command));
     let command = with_command(ssh, args, wrap, console);
     console.print(&format!("{command}\n"))?;
@@ -97,15 +98,15 @@ fn print(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<E
 }
 
 fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
-    if args.choose.gpu.is_some() && !has_session(args) {
+    if args.choose.gpu.is_some() && !starts_command_or_shell(args) {
         console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
     }
-    let purpose = if has_session(args) { Purpose::Session } else { Purpose::Listing };
-    let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
+    let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
+    let mut reserver = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
     let Connection { host, grant, ssh, .. } = launcher.connect(&mut reserver)?.remove(0);
     let wrap = grant.and_then(|grant| {
-        let ticket = Ticket::new(host.id, grant, args.gpu_uuid, &launcher.query.daemon)?;
-        let devices = Devices::new(&host, grant.devices, args.gpu_uuid)?;
+        let ticket = ReservationTicket::new(host.id, grant, args.gpu_uuid, &launcher.query.daemon)?;
+        let devices = SelectedGpus::new(&host, grant.devices, args.gpu_uuid)?;
         console.info(format_args!("{}: {devices}", host.name));
         Some(move |command: &[OsString]| bootstrap::session_command(&ticket, &devices, command))
     });
@@ -114,12 +115,12 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
         console.info(format_args!("connecting to {}", host.name));
     }
     let error = with_command(ssh, args, wrap, console).into_process().exec();
-    launcher.abandon(&mut reserver);
+    launcher.cancel_reservations(&mut reserver);
     Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))
 }
 
 /// Whether ssh will start a command or a shell.
-fn has_session(args: &SshArgs) -> bool {
+fn starts_command_or_shell(args: &SshArgs) -> bool {
     !(args.ssh.no_command || args.ssh.background && args.command.is_empty())
 }
 
@@ -130,7 +131,9 @@ fn with_command(
     wrap: Option<impl FnOnce(&[OsString]) -> String>,
     console: &Console,
 ) -> SshCommand {
-    let Some(wrap) = wrap.filter(|_| has_session(args)) else { return ssh.with_remote_command(&args.command) };
+    let Some(wrap) = wrap.filter(|_| starts_command_or_shell(args)) else {
+        return ssh.with_remote_command(&args.command);
+    };
     let mut command = args.command.clone();
     if let Some(configured) = ssh.effective_config().remote_command {
         // ssh refuses to take a command from both places.

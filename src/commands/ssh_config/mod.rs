@@ -17,10 +17,10 @@ pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure>
         SshConfigAction::Prepare(args) => prepare::run(args, console),
         SshConfigAction::Print(args) => stanza::print(&args.laptop.name, &args.via, &args.laptop.options, console),
         SshConfigAction::Keys(args) => keys::print(&args.name, &args.options, console),
-        SshConfigAction::Forget(args) => sticky::forget(&args.choose, &args.client, console),
+        SshConfigAction::Forget(args) => sticky::forget_saved_host(&args.choose, &args.client, console),
         SshConfigAction::Watch(args) => Ok(sticky::lease::watch(args.process, args.inode)),
         SshConfigAction::Pick(args) => alias::pick::run(&args.lab, &args.folder, console),
-        SshConfigAction::Keep => handover::keep(),
-        SshConfigAction::Take(args) => handover::take(&args.connection, &args.host, args.port),
+        SshConfigAction::Keep => handover::run_socket_keeper(),
+        SshConfigAction::Take(args) => handover::pass_socket_to_ssh(&args.connection, &args.host, args.port),
     }
 }

@@ -12,9 +12,9 @@ use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold;
+use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
-use crate::launch::ssh::command::{Login, SshCommand};
+use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::route::Route;
@@ -37,11 +37,12 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     let PrepareArgs { yes, exclude, filters, pool, login, options, jump, config, client } = args.clone();
     let choose = ChooseArgs { exclude, filters, pool, ..ChooseArgs::default() };
     let query = HostQuery::from_args(&choose, &client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = query.fetch_and_warn(console)?.table;
+    let table = query.fetch_and_print_warnings(console)?.table;
     if demo::is_demo(&query.daemon) {
         return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
     }
-    let login = Login::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });
+    let login =
+        LoginSettings::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });
     let agent = Agent::detect();
     let check_all = |hosts: Vec<_>| {
         let outcomes = parallel::map(&hosts, PARALLEL_LOGINS, (console, "logging in"), |host: &&HostView| {
@@ -66,11 +67,16 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     let names = query.settings.files.ssh.names.as_ref();
     let is_trusted =
         |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
-    let matching =
-        table.hosts.iter().filter(|host| !host.collector && is_trusted(host) && query.could_match(host, table));
+    let matching = table
+        .hosts
+        .iter()
+        .filter(|host| !host.collector && is_trusted(host) && query.could_become_eligible(host, table));
     let (mut up, down): (Vec<_>, Vec<_>) = matching.partition(|host| host.state.is_available());
     if !down.is_empty() {
-        console.warn(format_args!("skipped hosts that are down: {}", fold(down.iter().map(|host| host.name.as_str()))));
+        console.warn(format_args!(
+            "skipped hosts that are down: {}",
+            fold_host_names(down.iter().map(|host| host.name.as_str()))
+        ));
     }
     if up.is_empty() {
         return Err(Failure::new(
@@ -83,7 +89,7 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     Ok(up)
 }
 
-fn check(login: &Login, host: &HostView, agent: Agent) -> io::Result<Outcome> {
+fn check(login: &LoginSettings, host: &HostView, agent: Agent) -> io::Result<Outcome> {
     let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
     let is_forwarded = agent == Agent::Forwarded;
     let Some(mut messages) = try_login(&ssh, !is_forwarded)? else { return Ok(Outcome::Works) };
@@ -142,7 +148,7 @@ fn record_keys(results: &[(&HostView, Outcome)], is_confirmed: bool, console: &C
         names_by_file.entry(&key.file).or_default().push(name.as_str());
     }
     for (file, names) in names_by_file {
-        console.print(&format!("Recorded in {}: {}\n", file.display(), fold(names)))?;
+        console.print(&format!("Recorded in {}: {}\n", file.display(), fold_host_names(names)))?;
     }
     Ok(true)
 }
@@ -173,20 +179,20 @@ fn report(results: &[(&HostView, Outcome)], console: &Console) -> Result<Exit, F
         }
     }
     if !unknown.is_empty() {
-        let message = format!("{}: the host key is not recorded", fold(unknown));
+        let message = format!("{}: the host key is not recorded", fold_host_names(unknown));
         console.print_failure(&Failure::new(Exit::Failed, message, "confirm the keys on a terminal, or add --yes"));
     }
     if !need_agent.is_empty() {
         console.warn(format_args!(
             "logins to {} need your forwarded ssh agent, so jobs that start after you disconnect will fail; \
              create a key on this host with ssh-keygen and install it with ssh-copy-id",
-            fold(need_agent)
+            fold_host_names(need_agent)
         ));
     }
     let failed_count = results.len() - working.len();
     let exit = if working.is_empty() { Exit::Failed } else { Exit::Partial };
     if !working.is_empty() {
-        console.print(&format!("Unattended logins work: {}\n", fold(working)))?;
+        console.print(&format!("Unattended logins work: {}\n", fold_host_names(working)))?;
     }
     if failed_count == 0 {
         return Ok(Exit::Success);

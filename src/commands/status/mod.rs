@@ -19,8 +19,11 @@ pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
     let exit = watch::print_once(|| status::fetch_status(&settings, &daemon, format), console)?;
     if !args.json {
         let (_, mut host_table, _) = settings.request(&daemon, Client::hosts)?;
-        down_hosts::merge(&mut host_table, &down_hosts::fetch(&settings, &daemon).unwrap_or_default());
-        console.print(&format!("\n{}", table::by_state(&host_table.hosts, console.style())))?;
+        down_hosts::merge_expired_hosts(
+            &mut host_table,
+            &down_hosts::fetch_expired_hosts(&settings, &daemon).unwrap_or_default(),
+        );
+        console.print(&format!("\n{}", table::format_hosts_by_state(&host_table.hosts, console.style())))?;
     }
     Ok(exit)
 }

@@ -7,7 +7,7 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::Style;
+use crate::cli::render::ColourStyle;
 use crate::cli::trends::TrendCache;
 use crate::dashboard::tui::app;
 use crate::dashboard::tui::listing::Listing;
@@ -25,16 +25,16 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     let TopArgs { filter, pool, gpu, .. } = args.clone();
     let choose = ChooseArgs { filters: filter.into_iter().collect(), pool, gpu, ..ChooseArgs::default() };
     let mut query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let mut hosts = query.fetch_and_warn(console)?.table;
-    down_hosts::add(&query, &mut hosts);
+    let mut hosts = query.fetch_and_print_warnings(console)?.table;
+    down_hosts::append_expired_hosts(&query, &mut hosts);
     let mut listing = Listing::new(clock::now(), hosts, args.sort, args.view, query.take_filters());
     if let Some(label) = &args.group {
         listing.group_by(label).map_err(|error| Failure::new(Exit::Usage, error, ""))?;
     }
-    let theme = Theme { colours: console.style() == Style::Colour, ascii: args.ascii };
+    let theme = Theme { colours: console.style() == ColourStyle::Colour, ascii: args.ascii };
     if args.once || !console.is_terminal() {
         let width = terminal_size::terminal_size().map_or(DEFAULT_WIDTH, |(width, _)| width.0);
-        if usize::from(width) >= table::WIDE_LAYOUT_MIN {
+        if usize::from(width) >= table::WIDE_LAYOUT_WIDTH_MIN {
             listing.trends = TrendCache::new().fetch(&query).unwrap_or_default();
         }
         console.print(&table::snapshot(&listing, width, theme))?;

@@ -5,7 +5,7 @@ pub mod args;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold;
+use crate::cli::render::fold::fold_host_names;
 use crate::cli::render::versions;
 use crate::facts::HostFlags;
 use crate::model::{HostView, RejectCount};
@@ -14,7 +14,7 @@ use args::UpgradeCheckArgs;
 /// Prints the versions, the newest first.
 pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let mut reply = query.fetch_and_warn(console)?;
+    let mut reply = query.fetch_and_print_warnings(console)?;
     // Include hosts that are down: they will return with the same version.
     let hosts: Vec<&HostView> = reply.table.hosts.iter().collect();
     let groups = versions::group_by_version(&hosts);
@@ -31,7 +31,7 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
     let down_hosts: Vec<&str> =
         hosts.iter().filter(|host| !host.state.is_available()).map(|host| host.name.as_str()).collect();
     if !down_hosts.is_empty() {
-        console.info(format_args!("down, listed with their last known version: {}", fold(down_hosts)));
+        console.info(format_args!("down, listed with their last known version: {}", fold_host_names(down_hosts)));
     }
     let outdated_count: usize = groups.iter().skip(1).map(|version| version.hosts.len()).sum();
     if outdated_count == 0 {

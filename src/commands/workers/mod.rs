@@ -4,14 +4,14 @@ pub mod args;
 
 use std::process;
 
-use super::run::prepare::{Usage, exit_timeout, prepare};
+use super::run::prepare::{JobLaunchMode, exit_timeout, prepare_job};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::signals::SignalRelay;
 use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::workers::{self, PoolConfig};
 use crate::launch::launcher::add_port_hint;
-use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
+use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use args::WorkersArgs;
 
 /// Runs the workers and exits. Returns only if it cannot begin.
@@ -32,10 +32,11 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
         let hint = "use --min N to wait for N hosts, or 'peermon run -n N' to start all or none";
         return Err(Failure::new(Exit::Usage, "--strict does not apply to workers", hint));
     }
-    let (mut plan, launcher) = prepare(&job, lost_after, Usage::Workers, console)?;
+    let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
     plan.spec.nice = nice;
     plan.is_watched = if json { console.is_stderr_terminal() } else { console.is_terminal() };
-    let mut reserver = Reserver::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), Purpose::Worker);
+    let mut reserver =
+        ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker);
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
     reserver.await_daemon(&launcher.query, console)?;
     let signals = SignalRelay::install(exit_timeout(&plan), console).map_err(io_failure("handle signals"))?;

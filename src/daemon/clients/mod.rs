@@ -16,7 +16,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{getsockopt, sockopt};
 
 use crate::model::Timestamp;
-use crate::model::reservation::Topic;
+use crate::model::reservation::SubscriptionTopic;
 use crate::os::clock;
 use crate::os::net::socket_owner;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
@@ -46,7 +46,7 @@ const UNSENT_BYTES_MAX: usize = 32 << 20;
 const ACCEPT_BATCH_SIZE: usize = 64;
 
 /// Iterations per watchdog timeout. The core notifies systemd twice in that time, and must see progress in between.
-const ITERATIONS_PER_WATCHDOG: u32 = 4;
+const LOOPS_PER_WATCHDOG_TIMEOUT: u32 = 4;
 
 /// How long accepting pauses when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -141,7 +141,7 @@ struct Connection {
     /// Looked up on the first request, which keeps connection floods cheap.
     client: Option<ClientProcess>,
     request: Vec<u8>,
-    subscription: Option<Topic>,
+    subscription: Option<SubscriptionTopic>,
     reply: Option<(SharedReply, usize)>,
     /// Close after this reply.
     close_after_reply: bool,
@@ -198,7 +198,7 @@ impl Connection {
                 self.request.extend_from_slice(&chunk[..length]);
                 self.handle_request(now, handler)
             }
-            Err(error) if is_transient(&error) => ConnectionAction::KeepOpen,
+            Err(error) if is_transient_error(&error) => ConnectionAction::KeepOpen,
             Err(_) => ConnectionAction::Close,
         }
     }
@@ -235,7 +235,7 @@ impl Connection {
         let Some((bytes, written)) = &mut self.reply else { return ConnectionAction::KeepOpen };
         match self.stream.write(&bytes[*written..]) {
             Ok(length) => *written += length,
-            Err(error) if is_transient(&error) => return ConnectionAction::KeepOpen,
+            Err(error) if is_transient_error(&error) => return ConnectionAction::KeepOpen,
             Err(_) => return ConnectionAction::Close,
         }
         if *written == bytes.len() {
@@ -249,7 +249,7 @@ impl Connection {
     }
 }
 
-fn is_transient(error: &io::Error) -> bool {
+fn is_transient_error(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
@@ -265,11 +265,11 @@ pub(super) fn serve(
     stop: &AtomicBool,
     mut handler: RequestHandler,
     max_clients: usize,
-    progress_flag: &AtomicBool,
+    watchdog_progress_flag: &AtomicBool,
 ) {
     let mut connections: Vec<Connection> = Vec::new();
     let mut accept_paused_until = Timestamp::default();
-    let max_wait = super::notify::watchdog_timeout().map(|limit| limit / ITERATIONS_PER_WATCHDOG);
+    let max_wait = super::notify::watchdog_timeout().map(|limit| limit / LOOPS_PER_WATCHDOG_TIMEOUT);
     loop {
         // Checked after the waker was cleared and before the next wait, so that no wake-up is lost.
         if stop.load(Ordering::Acquire) {
@@ -290,9 +290,9 @@ pub(super) fn serve(
         ) {
             Ok(ready) => ready,
             Err(Errno::EINTR) => continue,
-            Err(_) => Ready::default(),
+            Err(_) => ReadyDescriptors::default(),
         };
-        progress_flag.store(true, Ordering::Relaxed);
+        watchdog_progress_flag.store(true, Ordering::Relaxed);
         let now = clock::now();
         let mut index = 0;
         connections.retain_mut(|connection| {
@@ -304,12 +304,12 @@ pub(super) fn serve(
         if ready.events {
             notify_subscribers(&mut connections, &handler.reservations.take_events());
         }
-        enforce_unsent_limit(&mut connections);
+        enforce_unsent_bytes_limit(&mut connections);
         for listener in ready.listeners.iter().filter_map(|index| active_listeners.get(*index)) {
             if let Err(error) = accept_clients(now, listener, &mut connections, &mut handler, max_clients)
                 && matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
             {
-                close_earliest_deadline(&mut connections);
+                close_next_expiring_connection(&mut connections);
                 accept_paused_until = now.after(ACCEPT_PAUSE);
             }
         }
@@ -317,7 +317,7 @@ pub(super) fn serve(
 }
 
 /// Queues a frame for each subscriber to one of `topics`, unless one is already queued.
-fn notify_subscribers(connections: &mut [Connection], topics: &[Topic]) {
+fn notify_subscribers(connections: &mut [Connection], topics: &[SubscriptionTopic]) {
     for connection in connections {
         if connection.subscription.is_some_and(|topic| topics.contains(&topic)) {
             connection.reply.get_or_insert_with(|| (encode_reply(&Reply::Ack).into(), 0));
@@ -326,7 +326,7 @@ fn notify_subscribers(connections: &mut [Connection], topics: &[Topic]) {
 }
 
 #[derive(Debug, Default)]
-struct Ready {
+struct ReadyDescriptors {
     events: bool,
     listeners: Vec<usize>,
     connections: Vec<bool>,
@@ -339,7 +339,7 @@ fn wait(
     connections: &[Connection],
     accept_paused_until: Timestamp,
     watchdog_due: Option<Timestamp>,
-) -> nix::Result<Ready> {
+) -> nix::Result<ReadyDescriptors> {
     let mut poll_fds = vec![PollFd::new(events, PollFlags::POLLIN)];
     poll_fds.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
     poll_fds.extend(connections.iter().map(|connection| PollFd::new(connection.stream.fd(), connection.poll_flags())));
@@ -350,7 +350,7 @@ fn wait(
         |deadline: Timestamp| u16::try_from(deadline.since(now).as_millis() + 1).unwrap_or(u16::MAX);
     poll(&mut poll_fds, PollTimeout::from(deadline.map(to_timeout_millis)))?;
     let mut ready = poll_fds.iter().map(|fd| fd.any().unwrap_or(true));
-    Ok(Ready {
+    Ok(ReadyDescriptors {
         events: ready.next().unwrap_or(false),
         listeners: ready
             .by_ref()
@@ -373,7 +373,7 @@ fn accept_clients(
         match listener.accept() {
             Ok(stream) => {
                 if connections.len() >= max_clients {
-                    close_earliest_deadline(connections);
+                    close_next_expiring_connection(connections);
                 }
                 match listener {
                     ClientListener::Unix(_) | ClientListener::Tcp(_) => connections.push(Connection::new(now, stream)),
@@ -397,13 +397,13 @@ fn accept_clients(
 }
 
 /// Closes connections while too many reply bytes are unsent.
-fn enforce_unsent_limit(connections: &mut Vec<Connection>) {
+fn enforce_unsent_bytes_limit(connections: &mut Vec<Connection>) {
     while connections.iter().map(Connection::unsent_bytes).sum::<usize>() > UNSENT_BYTES_MAX {
-        close_earliest_deadline(connections);
+        close_next_expiring_connection(connections);
     }
 }
 
-fn close_earliest_deadline(connections: &mut Vec<Connection>) {
+fn close_next_expiring_connection(connections: &mut Vec<Connection>) {
     let earliest =
         connections.iter().enumerate().min_by_key(|(_, connection)| connection.deadline).map(|(index, _)| index);
     if let Some(index) = earliest {

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::row_cache::RowCache;
-use super::snapshot::{ProbeResults, Snapshot, SnapshotReader, TooBusy};
-use crate::daemon::command::{CoreCommand, Operation};
+use super::snapshot::{CoreBusyError, ProbeResults, Snapshot, SnapshotReader};
+use crate::daemon::command::{CoreCommand, ReservationOperation};
 use crate::daemon::files::ConfigFiles;
-use crate::daemon::net::seeds::SeedLine;
-use crate::daemon::reservations::ReservationLink;
+use crate::daemon::net::seeds::ResolvedSeedEntry;
+use crate::daemon::reservations::ReservationServiceHandle;
 use crate::daemon::shared::SharedState;
 use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, FactSource, submitted_fact_kind};
-use crate::model::reservation::{GpuProcess, Topic};
+use crate::model::reservation::{GpuProcess, SubscriptionTopic};
 use crate::model::{
     Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding, Reachability,
     RejectCount, Row, SeedFinding, SeedState, Timestamp,
@@ -32,14 +32,14 @@ use crate::wire::client::{
 use crate::wire::legacy;
 
 /// How long an encoded table is reused, so that a burst of clients costs no more than one.
-const TABLE_AGE_MAX: Duration = Duration::from_millis(20);
+const TABLE_CACHE_AGE_MAX: Duration = Duration::from_millis(20);
 
 /// Maximum number of distinct gossip intervals in a checkup.
 const REPORTED_INTERVALS_MAX: usize = 1_000;
 
 /// Reservation requests allowed per user and second: enough for a hundred commands that each wait at sixteen hosts.
-const CLAIMS_MAX: u32 = 5_000;
-const CLAIMS_WINDOW: Duration = Duration::from_secs(1);
+const RESERVATION_REQUESTS_MAX: u32 = 5_000;
+const RESERVATION_RATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// An encoded reply shared between clients. `Arc<[u8]>` would need a copy, of a megabyte for 10,000 hosts.
 pub(crate) type SharedReply = Arc<Vec<u8>>;
@@ -59,9 +59,9 @@ pub(crate) struct DaemonInfo {
     /// The path of the drain file.
     pub drain_path: PathBuf,
     /// The user that runs facts.d, if there is a separate one.
-    pub facts_user: Option<UserId>,
+    pub fact_program_user: Option<UserId>,
     /// The owner of a private daemon.
-    pub private_owner: Option<UserId>,
+    pub private_daemon_owner: Option<UserId>,
 }
 
 /// Builds replies to requests.
@@ -73,18 +73,18 @@ pub(crate) struct RequestHandler {
     /// Kept outside the snapshot, so that each client sees all earlier placements.
     pending: PendingJobs,
     info: DaemonInfo,
-    core: WakingSender<CoreCommand>,
+    core_commands: WakingSender<CoreCommand>,
     /// Cached tables by user. With no pending jobs, all users share the entry for `None`.
     tables: BTreeMap<Option<UserId>, (Timestamp, SharedReply)>,
     legacy_cache: Option<(Timestamp, SharedReply)>,
     /// The start of the one-second window in which `claims` counts each user's requests.
-    claims_window_start: Timestamp,
-    claim_counts: BTreeMap<(UserId, bool), u32>,
+    reservation_window_start: Timestamp,
+    reservation_request_counts: BTreeMap<(UserId, bool), u32>,
     /// From the latest GPU sample.
     gpu_processes: Vec<GpuProcess>,
     /// `None` if history is disabled.
     history: Option<HistoryStore>,
-    pub(super) reservations: ReservationLink,
+    pub(super) reservations: ReservationServiceHandle,
 }
 
 impl RequestHandler {
@@ -92,9 +92,9 @@ impl RequestHandler {
         shared: Arc<SharedState>,
         snapshots: SnapshotReader,
         info: DaemonInfo,
-        core: WakingSender<CoreCommand>,
+        core_commands: WakingSender<CoreCommand>,
         history: Option<HistoryStore>,
-        reservations: ReservationLink,
+        reservations: ReservationServiceHandle,
     ) -> Self {
         let (rows, pending) = (RowCache::default(), PendingJobs::default());
         Self {
@@ -103,11 +103,11 @@ impl RequestHandler {
             rows,
             pending,
             info,
-            core,
+            core_commands,
             tables: BTreeMap::new(),
             legacy_cache: None,
-            claims_window_start: Timestamp::default(),
-            claim_counts: BTreeMap::new(),
+            reservation_window_start: Timestamp::default(),
+            reservation_request_counts: BTreeMap::new(),
             gpu_processes: Vec::new(),
             history,
             reservations,
@@ -120,7 +120,7 @@ impl RequestHandler {
             self.history.as_mut().map(|history| history.record(now)).filter(|messages| !messages.is_empty())
         {
             // The send fails only if the process is exiting.
-            let _ = self.core.send(CoreCommand::Backfill(messages));
+            let _ = self.core_commands.send(CoreCommand::Backfill(messages));
         }
     }
 
@@ -136,7 +136,7 @@ impl RequestHandler {
         client: ClientProcess,
         is_admin: bool,
         request: &[u8],
-        subscription: &mut Option<Topic>,
+        subscription: &mut Option<SubscriptionTopic>,
     ) -> Result<SharedReply, FrameError> {
         let reply = match decode_request(request)? {
             Request::Hosts => return Ok(self.table(now, client.user)),
@@ -148,16 +148,18 @@ impl RequestHandler {
                 self.gpu_processes.iter().copied().filter(|process| UserId(process.uid) == client.user).collect(),
             ),
             Request::Drain(order) => self.drain(client, is_admin, order),
-            Request::Claim(host, claim) => self.reserve(now, client, Operation::Claim(host, claim)),
-            Request::Hold(hold) => self.reserve(now, client, Operation::Hold(hold)),
-            Request::Release(request_id) => self.reserve(now, client, Operation::Release(request_id)),
-            Request::Subscribe(topic) => self.reserve(now, client, Operation::Subscribe(*subscription.insert(topic))),
+            Request::Claim(host, claim) => self.reserve(now, client, ReservationOperation::Claim(host, claim)),
+            Request::Hold(hold) => self.reserve(now, client, ReservationOperation::Hold(hold)),
+            Request::Release(request_id) => self.reserve(now, client, ReservationOperation::Release(request_id)),
+            Request::Subscribe(topic) => {
+                self.reserve(now, client, ReservationOperation::Subscribe(*subscription.insert(topic)))
+            }
             Request::History(query) => match &self.history {
                 Some(history) => Reply::History(Box::new(history.query(now, &query))),
                 None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
             },
-            Request::Checkup => match self.checkup() {
-                Ok(checkup) => Reply::Checkup(Box::new(checkup)),
+            Request::Checkup => match self.diagnostics() {
+                Ok(diagnostics) => Reply::Checkup(Box::new(diagnostics)),
                 Err(error) => Reply::Refused(error.to_string()),
             },
         };
@@ -167,12 +169,13 @@ impl RequestHandler {
     /// Whether `user` may connect over TCP. A private daemon serves only its owner and root; directory permissions
     /// protect its Unix socket.
     pub fn is_authorized(&self, user: UserId) -> bool {
-        self.info.private_owner.is_none_or(|owner| user == owner || user == UserId(0))
+        self.info.private_daemon_owner.is_none_or(|owner| user == owner || user == UserId(0))
     }
 
     /// The refusal sent to other users.
     pub fn unauthorized_reply(&self, user: UserId) -> SharedReply {
-        let owner_suffix = self.info.private_owner.map_or_else(String::new, |UserId(uid)| format!(" of user {uid}"));
+        let owner_suffix =
+            self.info.private_daemon_owner.map_or_else(String::new, |UserId(uid)| format!(" of user {uid}"));
         let user_label = match user {
             UserId::UNKNOWN => "an unidentified user".to_owned(),
             UserId(uid) => format!("user {uid}"),
@@ -187,7 +190,7 @@ impl RequestHandler {
 
     /// The table for clients of PeerMon 1.1.
     pub fn legacy_table(&mut self, now: Timestamp) -> SharedReply {
-        if let Some(table) = fresh_table(now, self.legacy_cache.as_ref()) {
+        if let Some(table) = cached_table_if_fresh(now, self.legacy_cache.as_ref()) {
             return table;
         }
         let hosts = self.snapshots.current().hosts(clock::now());
@@ -198,10 +201,10 @@ impl RequestHandler {
 
     fn table(&mut self, now: Timestamp, user: UserId) -> SharedReply {
         let user = (!self.pending.is_empty()).then_some(user);
-        if let Some(table) = fresh_table(now, self.tables.get(&user)) {
+        if let Some(table) = cached_table_if_fresh(now, self.tables.get(&user)) {
             return table;
         }
-        self.tables.retain(|_, (created_at, _)| now.since(*created_at) < TABLE_AGE_MAX);
+        self.tables.retain(|_, (created_at, _)| now.since(*created_at) < TABLE_CACHE_AGE_MAX);
         let table: SharedReply = self.encode_host_table(now, user).into();
         self.tables.insert(user, (now, Arc::clone(&table)));
         table
@@ -222,7 +225,7 @@ impl RequestHandler {
             isolated: snapshot.is_isolated(),
             up_seconds: now.since(self.info.started_at).as_secs(),
             // Read the clock again, because the snapshot may have taken time.
-            hosts: self.rows.rows_at(clock::now(), pending),
+            hosts: self.rows.current_rows(clock::now(), pending),
             hanging: self.shared.stalls.stalled_calls(now),
         })
     }
@@ -238,25 +241,27 @@ impl RequestHandler {
             })
         });
         self.tables.clear();
-        match self.pending.place(now, client, placed) {
+        match self.pending.record_placements(now, client, placed) {
             Ok(to_advertise) => {
                 // The send fails only if the process is exiting.
-                let _ = self.core.send(CoreCommand::Placed(to_advertise));
+                let _ = self.core_commands.send(CoreCommand::Placed(to_advertise));
                 Reply::Placed
             }
             Err(error) => Reply::Refused(error.to_string()),
         }
     }
 
-    fn reserve(&mut self, now: Timestamp, client: ClientProcess, operation: Operation) -> Reply {
-        if now.since(self.claims_window_start) >= CLAIMS_WINDOW {
-            (self.claims_window_start, self.claim_counts) = (now, BTreeMap::new());
+    fn reserve(&mut self, now: Timestamp, client: ClientProcess, operation: ReservationOperation) -> Reply {
+        if now.since(self.reservation_window_start) >= RESERVATION_RATE_WINDOW {
+            (self.reservation_window_start, self.reservation_request_counts) = (now, BTreeMap::new());
         }
         // Claims have their own allowance, so that a user's waiting jobs cannot lock out the holders of running ones.
-        let claim_count =
-            self.claim_counts.entry((client.user, matches!(operation, Operation::Claim(..)))).or_default();
+        let claim_count = self
+            .reservation_request_counts
+            .entry((client.user, matches!(operation, ReservationOperation::Claim(..))))
+            .or_default();
         *claim_count += 1;
-        if *claim_count > CLAIMS_MAX {
+        if *claim_count > RESERVATION_REQUESTS_MAX {
             return Reply::Refused("too many reservation requests per second".to_owned());
         }
         self.reservations.call(client, operation)
@@ -270,14 +275,14 @@ impl RequestHandler {
             .find(|source| facts.iter().any(|(number, _)| submitted_fact_kind(*source, number).is_some()));
         let source = programs_source.unwrap_or(FactSource::Sensor);
         let is_allowed = [self.info.daemon_user, UserId(0)].contains(&user)
-            || programs_source.is_some() && self.info.facts_user == Some(user);
+            || programs_source.is_some() && self.info.fact_program_user == Some(user);
         if !is_allowed {
             return Reply::Refused("only this host's own sensors may submit metrics".to_owned());
         }
         // An empty message does not identify its helper.
         if facts.iter().len() > 0 {
             // The send fails only if the process is exiting.
-            let _ = self.core.send(CoreCommand::ExternalFacts(source, facts));
+            let _ = self.core_commands.send(CoreCommand::ExternalFacts(source, facts));
         }
         Reply::Ack
     }
@@ -299,7 +304,7 @@ impl RequestHandler {
         }
         let drained = order.map(DrainRecord::new);
         let write_result = drain::write(&self.info.drain_path, drained.as_ref());
-        let _ = self.core.send(CoreCommand::Drained(drained));
+        let _ = self.core_commands.send(CoreCommand::Drained(drained));
         match write_result {
             Ok(()) => Reply::Ack,
             Err(error) => Reply::Refused(format!("{NOT_REMEMBERED}: {error}")),
@@ -316,7 +321,7 @@ impl RequestHandler {
             pid: std::process::id(),
             up_seconds: now.since(self.info.started_at).as_secs(),
             network: self.info.network.clone(),
-            keyed: snapshot.keyed,
+            keyed: snapshot.has_cluster_key,
             interval_hundredths: to_hundredths_u32(self.info.interval),
             port: self.info.port,
             address: local_row.map_or(std::net::Ipv4Addr::UNSPECIFIED.into(), |row| row.card.endpoint.address),
@@ -329,29 +334,29 @@ impl RequestHandler {
             datagrams_out: traffic.datagrams_out,
             bytes_in: traffic.bytes_in,
             bytes_out: traffic.bytes_out,
-            kernel_drops: snapshot.kernel_drops,
+            kernel_drops: snapshot.kernel_dropped_datagrams,
             send_errors: traffic.send_errors,
-            rejects: snapshot.rejects.iter().cloned().chain(unreadable_facts(&snapshot.rows)).collect(),
-            core_moved_hundredths: to_hundredths(self.shared.time_since_iteration(now)),
+            rejects: snapshot.rejects.iter().cloned().chain(count_undecodable_facts(&snapshot.rows)).collect(),
+            core_moved_hundredths: to_hundredths(self.shared.time_since_core_loop(now)),
             hanging: self.shared.stalls.stalled_calls(now),
-            log_lines_dropped: self.shared.log.dropped(),
+            log_lines_dropped: self.shared.log.dropped_line_count(),
             waits_for: snapshot.no_address_reason.clone(),
-            silent_family: snapshot.silent_family.map(|family| family.as_str().to_owned()),
+            silent_family: snapshot.unresponsive_ip_family.map(|family| family.as_str().to_owned()),
         }
     }
 
     /// The configuration in use, and the results of the current or latest reachability probe.
-    fn checkup(&mut self) -> Result<Checkup, TooBusy> {
+    fn diagnostics(&mut self) -> Result<Checkup, CoreBusyError> {
         let snapshot = self.snapshots.probe()?;
-        let ProbeResults { connectivity_test, intervals } = snapshot.probe_results.clone().ok_or(TooBusy)?;
+        let ProbeResults { connectivity_test, intervals } = snapshot.probe_results.clone().ok_or(CoreBusyError)?;
         let to_peer_finding = |(id, reach): (NodeId, Reachability)| {
             let metadata = &snapshot.row(id)?.card;
             Some(PeerFinding { name: metadata.name.clone(), address: metadata.endpoint.address, reach })
         };
         let to_interval_in_use = |(hundredths, (hosts, example))| IntervalInUse { hundredths, hosts, example };
-        let ConfigFiles { private, settings, seed_file, valid_ips, key, configured } =
+        let ConfigFiles { private, settings, seed_file, valid_ips, key, configured_properties: configured } =
             ConfigFiles::clone(&snapshot.files);
-        let seeds = self.shared.seeds().iter().map(|line| seed_finding(line, &connectivity_test)).collect();
+        let seeds = self.shared.seeds().iter().map(|line| diagnose_seed(line, &connectivity_test)).collect();
         Ok(Checkup {
             private,
             settings,
@@ -371,7 +376,7 @@ impl RequestHandler {
 }
 
 /// The probe result for a line of machines.txt. One responding address is enough.
-fn seed_finding(line: &SeedLine, connectivity_test: &ConnectivityTest) -> SeedFinding {
+fn diagnose_seed(line: &ResolvedSeedEntry, connectivity_test: &ConnectivityTest) -> SeedFinding {
     let find_result = |address: &SocketAddr| connectivity_test.seeds.iter().find(|(probed, _)| probed == address);
     let states =
         line.addresses.iter().map(|address| find_result(address).map_or(SeedState::NotAsked, |(_, state)| *state));
@@ -380,8 +385,8 @@ fn seed_finding(line: &SeedLine, connectivity_test: &ConnectivityTest) -> SeedFi
 }
 
 /// The cached table, if it is still fresh.
-fn fresh_table(now: Timestamp, cached: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
-    cached.filter(|(created_at, _)| now.since(*created_at) < TABLE_AGE_MAX).map(|(_, table)| Arc::clone(table))
+fn cached_table_if_fresh(now: Timestamp, cached: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
+    cached.filter(|(created_at, _)| now.since(*created_at) < TABLE_CACHE_AGE_MAX).map(|(_, table)| Arc::clone(table))
 }
 
 fn to_hundredths(duration: Duration) -> u64 {
@@ -393,7 +398,7 @@ fn to_hundredths_u32(interval: Duration) -> u32 {
 }
 
 /// Counts the facts in the table that cannot be decoded, and names one sender.
-fn unreadable_facts(rows: &[Arc<Row>]) -> Option<RejectCount> {
+fn count_undecodable_facts(rows: &[Arc<Row>]) -> Option<RejectCount> {
     let counts = rows.iter().map(|row| (facts::unreadable_fact_count(row), row.card.endpoint.address));
     let (count, last_sender) = counts
         .filter(|(count, _)| *count > 0)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::facts::{self, PlacedJobs};
 use crate::model::{Age, NodeId, Row, Timestamp};
 use crate::scheduler::placement::pending;
-use crate::wire::client::{CurrentRow, EncodedRow};
+use crate::wire::client::{EncodedRow, RowWithCurrentValues};
 
 /// All rows of the last snapshot.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ struct CachedRow {
 
 impl CachedRow {
     fn new(row: &Arc<Row>) -> Self {
-        let host = facts::view(row, row.introduced);
+        let host = facts::host_view_from_row(row, row.introduced);
         let (cores, uptime_seconds) = (host.cores, host.uptime_seconds);
         let placements = row.quick.as_ref().map(PlacedJobs::from_report).unwrap_or_default();
         Self { row: Arc::clone(row), cores, uptime_seconds, encoded: EncodedRow::new(&host), placements }
@@ -63,11 +63,15 @@ impl RowCache {
     }
 
     /// All rows at `now`. `pending` computes a host's pending load from its id and CPU count.
-    pub fn rows_at(&self, now: Timestamp, pending: impl Fn(NodeId, Option<u32>) -> u32) -> Vec<CurrentRow<'_>> {
+    pub fn current_rows(
+        &self,
+        now: Timestamp,
+        pending: impl Fn(NodeId, Option<u32>) -> u32,
+    ) -> Vec<RowWithCurrentValues<'_>> {
         let rows = self.0.iter().map(|host| {
             let CachedRow { row, cores, uptime_seconds, encoded, .. } = host;
             let age = now.since(row.introduced).as_secs();
-            CurrentRow {
+            RowWithCurrentValues {
                 encoded,
                 age_hundredths: Age::between(now, row.measured).as_hundredths().into(),
                 pending_hundredths: pending(row.card.id, *cores),
@@ -123,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn cached_encoding_matches_fresh_encoding() {
+    fn cached_row_encoding_matches_uncached_encoding() {
         let mut cache = RowCache::default();
         for (rows, seconds) in [(rows(2), 0), (rows(2), 5), (rows(4), 61), (Vec::new(), 62), (rows(9), 70)] {
             let now = START.after(Duration::from_secs(seconds));
@@ -144,9 +148,9 @@ mod tests {
                 isolated,
                 up_seconds,
                 hanging,
-                hosts: cache.rows_at(now, pending),
+                hosts: cache.current_rows(now, pending),
             });
-            let mut hosts: Vec<_> = rows.iter().map(|row| facts::view(row, now)).collect();
+            let mut hosts: Vec<_> = rows.iter().map(|row| facts::host_view_from_row(row, now)).collect();
             hosts.iter_mut().for_each(|host| host.pending_hundredths = 800);
             let expected = Reply::Hosts(table(hosts));
             assert_eq!(encoded, encode_reply(&expected));
@@ -155,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn reencodes_only_changed_rows() {
+    fn row_cache_reencodes_only_changed_rows() {
         let (mut cache, mut rows) = (RowCache::default(), rows(2));
         let buffer_addresses = |cache: &RowCache| cache.0.iter().map(|host| host.encoded.as_ptr()).collect::<Vec<_>>();
         cache.update(&rows);

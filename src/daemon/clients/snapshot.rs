@@ -8,7 +8,7 @@ use crossbeam::channel::{Receiver, TrySendError};
 
 use crate::cluster::gossip::MembershipSummary;
 use crate::daemon::files::ConfigFiles;
-use crate::daemon::net::transport::Traffic;
+use crate::daemon::net::transport::TrafficCounters;
 use crate::daemon::waker::WakingSender;
 use crate::facts;
 use crate::model::{ConnectivityTest, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
@@ -42,14 +42,14 @@ pub(crate) struct Snapshot {
     /// All hosts, sorted by id. This host is included once it has an address.
     pub rows: Vec<Arc<Row>>,
     pub summary: MembershipSummary,
-    pub keyed: bool,
+    pub has_cluster_key: bool,
     pub rejects: Vec<RejectCount>,
     /// Why no address is advertised yet.
     pub no_address_reason: Option<String>,
     /// The address family that was abandoned for lack of replies.
-    pub silent_family: Option<Family>,
-    pub traffic: Traffic,
-    pub kernel_drops: u64,
+    pub unresponsive_ip_family: Option<Family>,
+    pub traffic: TrafficCounters,
+    pub kernel_dropped_datagrams: u64,
     pub files: Arc<ConfigFiles>,
     pub probe_results: Option<ProbeResults>,
 }
@@ -69,7 +69,7 @@ impl Snapshot {
 
     /// All hosts, as a client sees them.
     pub fn hosts(&self, now: Timestamp) -> Vec<HostView> {
-        self.rows.iter().map(|row| facts::view(row, now)).collect()
+        self.rows.iter().map(|row| facts::host_view_from_row(row, now)).collect()
     }
 
     /// The row of a host.
@@ -81,7 +81,7 @@ impl Snapshot {
 /// The core did not respond in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the daemon is too busy; try again in a moment")]
-pub(crate) struct TooBusy;
+pub(crate) struct CoreBusyError;
 
 /// Requests and caches snapshots for the client thread.
 #[derive(Debug)]
@@ -107,20 +107,20 @@ impl SnapshotReader {
     }
 
     /// Starts a reachability probe and returns its results so far.
-    pub fn probe(&mut self) -> Result<&Snapshot, TooBusy> {
+    pub fn probe(&mut self) -> Result<&Snapshot, CoreBusyError> {
         self.request_snapshot(SnapshotRequest::Probe)?;
         Ok(&self.latest)
     }
 
-    fn request_snapshot(&mut self, request: SnapshotRequest) -> Result<(), TooBusy> {
+    fn request_snapshot(&mut self, request: SnapshotRequest) -> Result<(), CoreBusyError> {
         let requested_at = clock::now();
         match self.requests.sender.try_send(request) {
             Ok(()) => self.requests.waker.wake(),
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => return Err(TooBusy),
+            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => return Err(CoreBusyError),
         }
         let deadline = requested_at.after(REPLY_TIMEOUT);
         loop {
-            self.latest = self.replies.recv_timeout(deadline.since(clock::now())).map_err(|_| TooBusy)?;
+            self.latest = self.replies.recv_timeout(deadline.since(clock::now())).map_err(|_| CoreBusyError)?;
             // Skip late replies to earlier requests.
             if self.latest.taken_at >= requested_at
                 && (request == SnapshotRequest::Refresh || request == self.latest.request)
@@ -141,7 +141,7 @@ mod tests {
     use crate::daemon::waker::Waker;
     use crate::model::StateCounts;
 
-    /// A snapshot that is identified by `kernel_drops`.
+    /// A snapshot that is identified by `kernel_dropped_datagrams`.
     fn snapshot(number: u64, request: SnapshotRequest) -> Snapshot {
         let hosts = StateCounts::default();
         Snapshot {
@@ -156,12 +156,12 @@ mod tests {
                 has_duplicate_id: false,
                 members_without_preferred_key: 0,
             },
-            keyed: false,
+            has_cluster_key: false,
             rejects: Vec::new(),
             no_address_reason: None,
-            silent_family: None,
-            traffic: Traffic::default(),
-            kernel_drops: number,
+            unresponsive_ip_family: None,
+            traffic: TrafficCounters::default(),
+            kernel_dropped_datagrams: number,
             files: Arc::default(),
             probe_results: (request == SnapshotRequest::Probe)
                 .then(|| ProbeResults { connectivity_test: ConnectivityTest::default(), intervals: BTreeMap::new() }),
@@ -189,7 +189,7 @@ mod tests {
         let start = clock::now();
         let mut reads = 0;
         while clock::now().since(start) < SNAPSHOT_MAX_AGE * 3 {
-            assert!(reader.current().kernel_drops > 0);
+            assert!(reader.current().kernel_dropped_datagrams > 0);
             reads += 1;
         }
         let max_snapshots = clock::now().since(start).as_millis() / SNAPSHOT_MAX_AGE.as_millis() + 1;
@@ -202,12 +202,12 @@ mod tests {
     }
 
     #[test]
-    fn stalled_core_serves_last_snapshot_and_refuses_probes() {
+    fn stalled_core_thread_yields_old_snapshot_and_probe_error() {
         let (mut reader, requests, reply_sender) = reader_with_channels();
         let start = clock::now();
         for _ in 0..1_000 {
-            assert_eq!(reader.current().kernel_drops, 0);
-            assert_eq!(reader.probe().err(), Some(TooBusy));
+            assert_eq!(reader.current().kernel_dropped_datagrams, 0);
+            assert_eq!(reader.probe().err(), Some(CoreBusyError));
         }
         // The first request has already waited for the core.
         assert!(clock::now().since(start) < REPLY_TIMEOUT * 3);
@@ -217,7 +217,7 @@ mod tests {
             requests.iter().zip(2..).for_each(|(request, number)| drop(reply_sender.send(snapshot(number, request))));
         });
         let probed = reader.probe().unwrap();
-        assert!(probed.kernel_drops == 2 && probed.probe_results.is_some());
+        assert!(probed.kernel_dropped_datagrams == 2 && probed.probe_results.is_some());
         drop(reader);
         core.join().unwrap();
     }

@@ -72,7 +72,7 @@ impl Log {
     }
 
     /// Number of lines dropped because the output was blocked.
-    pub fn dropped(&self) -> u64 {
+    pub fn dropped_line_count(&self) -> u64 {
         self.queue.dropped()
     }
 
@@ -111,14 +111,14 @@ impl<'a> MakeWriter<'a> for Log {
     fn make_writer_for(&'a self, meta: &Metadata<'_>) -> LogLine<'a> {
         let prefix = match self.style {
             LogStyle::Timestamped | LogStyle::Bare => "",
-            LogStyle::Journal => priority(*meta.level()),
+            LogStyle::Journal => journal_priority_prefix(*meta.level()),
         };
         LogLine { queue: &self.queue, prefix }
     }
 }
 
 /// The syslog(3) priority prefix of a level.
-fn priority(level: Level) -> &'static str {
+fn journal_priority_prefix(level: Level) -> &'static str {
     match level {
         Level::ERROR => "<3>",
         Level::WARN => "<4>",

@@ -22,9 +22,9 @@ use crate::daemon::stalls::StallTracker;
 const QUEUE_BYTES_MAX: usize = 128 << 10;
 
 /// Size at which a detached daemon's log is rotated to `PORT.log.old`.
-const ROTATE_SIZE: u64 = 4 << 20;
+const ROTATE_AT_BYTES: u64 = 4 << 20;
 
-const NEVER_POISONED: &str = "a panic ends the process";
+const LOCK_POISONED_MESSAGE: &str = "a panic ends the process";
 
 /// A handle to the queue.
 #[derive(Clone, Debug)]
@@ -106,18 +106,18 @@ impl LogQueue {
     pub fn wait_until_written(&self, timeout: Duration) {
         let is_busy = |queued: &mut QueuedLines| queued.is_writing || !queued.items.is_empty();
         let wait_result = self.0.changed.wait_timeout_while(self.0.lock_queued(), timeout, is_busy);
-        drop(wait_result.expect(NEVER_POISONED));
+        drop(wait_result.expect(LOCK_POISONED_MESSAGE));
     }
 }
 
 impl LogQueueState {
     fn lock_queued(&self) -> MutexGuard<'_, QueuedLines> {
-        self.queued.lock().expect(NEVER_POISONED)
+        self.queued.lock().expect(LOCK_POISONED_MESSAGE)
     }
 
     fn wait_for_item(&self) -> LogItem {
         let queued = self.changed.wait_while(self.lock_queued(), |queued| queued.items.is_empty());
-        let mut queued = queued.expect(NEVER_POISONED);
+        let mut queued = queued.expect(LOCK_POISONED_MESSAGE);
         queued.is_writing = true;
         queued.items.pop_front().expect("the queue is not empty after the wait")
     }
@@ -164,7 +164,7 @@ impl LogSink {
         match self {
             Self::Stderr => write_to_stderr(line),
             Self::File(log) => {
-                if log.length > ROTATE_SIZE {
+                if log.length > ROTATE_AT_BYTES {
                     *log = LogFile::open(&log.path)?;
                 }
                 log.length += line.len() as u64;

@@ -1,28 +1,28 @@
 //! Limits log lines about peers. Otherwise a member could flood the log by inventing hosts that join and leave.
 
 /// Lines per minute.
-const LINES_MAX: u32 = 20;
+const LINES_PER_MINUTE_MAX: u32 = 20;
 
 /// Bytes per minute, since a name can have 253. Including the summaries, an hour stays below 200 kB.
-const BYTES_MAX: usize = 2_048;
+const BYTES_PER_MINUTE_MAX: usize = 2_048;
 
 /// Length of the timestamp and level before each line.
-const PREFIX_LEN: usize = 36;
+const LINE_PREFIX_LEN: usize = 36;
 
 /// Usage in the current minute.
 #[derive(Debug, Default)]
-pub(crate) struct LineLimit {
+pub(crate) struct LogRateLimiter {
     lines: u32,
     bytes: usize,
     suppressed: u64,
 }
 
-impl LineLimit {
+impl LogRateLimiter {
     /// Whether a line of this length may be logged. Suppressed lines are counted.
     pub fn allows(&mut self, line_len: usize) -> bool {
-        let (lines, bytes) = (self.lines + 1, self.bytes + PREFIX_LEN + line_len);
+        let (lines, bytes) = (self.lines + 1, self.bytes + LINE_PREFIX_LEN + line_len);
         // The first line is allowed at any length.
-        if lines > LINES_MAX || bytes > BYTES_MAX && self.lines > 0 {
+        if lines > LINES_PER_MINUTE_MAX || bytes > BYTES_PER_MINUTE_MAX && self.lines > 0 {
             self.suppressed += 1;
             return false;
         }
@@ -42,22 +42,22 @@ mod tests {
 
     #[test]
     fn allows_twenty_lines_per_minute_and_counts_the_rest() {
-        let mut line_limit = LineLimit::default();
+        let mut line_limit = LogRateLimiter::default();
         assert_eq!((0..1_000).filter(|_| line_limit.allows(40)).count(), 20);
         assert_eq!((line_limit.reset(), line_limit.reset()), (980, 0));
         assert!(line_limit.allows(40), "a new minute");
     }
 
     #[test]
-    fn flood_stays_below_200_kb_per_hour() {
+    fn log_flood_writes_under_200_kb_per_hour() {
         // The suppression summary, plus a rejection summary with ten reasons.
         let summary_bytes = 100 + 10 * 70;
         for line_len in [30, 70, 150, 360, 4_000] {
-            let mut line_limit = LineLimit::default();
-            let simulate_minute = |line_limit: &mut LineLimit| {
+            let mut line_limit = LogRateLimiter::default();
+            let simulate_minute = |line_limit: &mut LogRateLimiter| {
                 let logged = (0..10_000).filter(|_| line_limit.allows(line_len)).count();
                 assert!(logged > 0 && line_limit.reset() > 0);
-                logged * (PREFIX_LEN + line_len) + summary_bytes
+                logged * (LINE_PREFIX_LEN + line_len) + summary_bytes
             };
             let bytes_per_hour: usize = (0..60).map(|_| simulate_minute(&mut line_limit)).sum();
             assert!(bytes_per_hour < 200_000 || line_len > 360, "{bytes_per_hour} for lines of {line_len}");

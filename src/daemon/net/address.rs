@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use super::scan_gate::ScanGate;
+use super::scan_gate::InterfaceScanThrottle;
 use crate::cluster::gossip::Identity;
 use crate::config::{DaemonSettings, FileSource};
 use crate::daemon::command::ResolvedSeeds;
@@ -38,9 +38,9 @@ pub enum IdentityError {
     Metadata(#[from] MetadataError),
 }
 
-/// Scan interval while the address is missing or unroutable, and for [`SETTLED_AFTER`] after a change.
+/// Scan interval while the address is missing or unroutable, and for [`ADDRESS_STABLE_AFTER`] after a change.
 const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(250);
-const SETTLED_AFTER: Duration = Duration::from_secs(10);
+const ADDRESS_STABLE_AFTER: Duration = Duration::from_secs(10);
 
 /// If the seed names take longer to resolve, local clients see this host at its only address, provided it has just one.
 const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -62,20 +62,20 @@ pub(crate) struct AddressTracker {
     allowed_networks: NetworkList,
     seeds: ResolvedSeeds,
     identity: Identity,
-    state: Advertising,
+    state: AdvertisingState,
     silent_family: Option<Family>,
     /// No local address has a route to any known peer.
-    is_lost: bool,
+    is_address_lost: bool,
     /// A candidate that awaits a second scan, because an interface gains its addresses one by one.
     candidate: Option<Identity>,
-    scan_gate: ScanGate,
+    scan_throttle: InterfaceScanThrottle,
     /// The last result of [`Self::metadata_capacity`], which every sample needs, and the identity that it is for.
-    cached_capacity: Option<(Identity, usize)>,
+    cached_metadata_capacity: Option<(Identity, usize)>,
 }
 
 /// Whether an address is being advertised.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Advertising {
+enum AdvertisingState {
     /// Not yet, for this reason.
     Waiting(AdvertiseError),
     /// Advertised since this time.
@@ -121,7 +121,7 @@ impl AddressTracker {
             metadata_facts: configured_facts(settings.labels.clone()),
             key_ids,
         };
-        let state = Advertising::Waiting(AdvertiseError::NoNetwork);
+        let state = AdvertisingState::Waiting(AdvertiseError::NoNetwork);
         let interval = settings.interval.get();
         let mut tracker = Self {
             preference,
@@ -131,23 +131,23 @@ impl AddressTracker {
             identity,
             state,
             silent_family: None,
-            is_lost: false,
+            is_address_lost: false,
             candidate: None,
-            scan_gate: ScanGate::default(),
-            cached_capacity: None,
+            scan_throttle: InterfaceScanThrottle::default(),
+            cached_metadata_capacity: None,
         };
-        match tracker.choose(&[]) {
+        match tracker.choose_addresses(&[]) {
             Ok(advertised) => {
-                tracker.identity = tracker.identity_with(advertised)?;
-                tracker.state = Advertising::Since(now);
+                tracker.identity = tracker.identity_with_addresses(advertised)?;
+                tracker.state = AdvertisingState::Since(now);
             }
             Err(error) if error.is_transient() || !settings.is_address_from_flags => {
                 // Check the metadata size now, even though the network is down.
-                tracker.identity_with(AdvertisedAddresses {
+                tracker.identity_with_addresses(AdvertisedAddresses {
                     address: Ipv6Addr::LOCALHOST.into(),
                     secondary: Vec::new(),
                 })?;
-                tracker.state = Advertising::Waiting(error);
+                tracker.state = AdvertisingState::Waiting(error);
                 tracker.identity.endpoint.address = tracker.placeholder_address(Duration::ZERO);
             }
             Err(error) => return Err(error.into()),
@@ -159,7 +159,7 @@ impl AddressTracker {
     pub fn watch_changes(&mut self, file_limit: u64) {
         // A configured address is never scanned again once it is advertised.
         if !matches!(self.preference, AddressPreference::Address(_)) {
-            self.scan_gate = ScanGate::subscribe(file_limit);
+            self.scan_throttle = InterfaceScanThrottle::subscribe(file_limit);
         }
     }
 
@@ -171,8 +171,8 @@ impl AddressTracker {
     /// Why no address is advertised yet.
     pub fn no_address_reason(&self) -> Option<&AdvertiseError> {
         match &self.state {
-            Advertising::Waiting(error) => Some(error),
-            Advertising::Since(_) => None,
+            AdvertisingState::Waiting(error) => Some(error),
+            AdvertisingState::Since(_) => None,
         }
     }
 
@@ -184,8 +184,8 @@ impl AddressTracker {
     }
 
     /// Whether this host has lost its routes to all known peers.
-    pub fn is_lost(&self) -> bool {
-        self.is_lost
+    pub fn is_address_lost(&self) -> bool {
+        self.is_address_lost
     }
 
     /// The address family that was abandoned for lack of replies.
@@ -208,7 +208,7 @@ impl AddressTracker {
     /// Updates the seeds, whose routes determine the address.
     pub fn set_seeds(&mut self, seeds: ResolvedSeeds) {
         self.seeds = seeds;
-        self.scan_gate.invalidate();
+        self.scan_throttle.invalidate();
     }
 
     /// The current seeds.
@@ -219,16 +219,18 @@ impl AddressTracker {
     /// Applies reloaded labels and keys if they fit in the host metadata.
     pub fn set_labels(&mut self, labels: Vec<Label>, key_ids: Vec<u8>) -> Result<(), IdentityError> {
         let mut identity = Identity { metadata_facts: configured_facts(labels), key_ids, ..self.identity.clone() };
-        trim_to_fit(&mut identity, self.interval)?;
+        trim_identity_to_fit(&mut identity, self.interval)?;
         self.identity = identity;
         // More secondary addresses may fit now.
-        self.scan_gate.invalidate();
+        self.scan_throttle.invalidate();
         Ok(())
     }
 
     /// Bytes of host metadata that remain for facts.
     pub fn metadata_capacity(&mut self) -> usize {
-        if let Some((_, capacity)) = self.cached_capacity.as_ref().filter(|(identity, _)| *identity == self.identity) {
+        if let Some((_, capacity)) =
+            self.cached_metadata_capacity.as_ref().filter(|(identity, _)| *identity == self.identity)
+        {
             return *capacity;
         }
         let mut identity = self.identity.clone();
@@ -237,7 +239,7 @@ impl AddressTracker {
             identity.endpoint.address = Ipv6Addr::LOCALHOST.into();
         }
         let capacity = check_metadata(&provisional_metadata(&identity, self.interval)).unwrap_or(0);
-        self.cached_capacity = Some((self.identity.clone(), capacity));
+        self.cached_metadata_capacity = Some((self.identity.clone(), capacity));
         capacity
     }
 
@@ -247,8 +249,8 @@ impl AddressTracker {
             return None;
         }
         let mut identity = Identity { name, ..self.identity.clone() };
-        trim_to_fit(&mut identity, self.interval).ok()?;
-        self.scan_gate.invalidate();
+        trim_identity_to_fit(&mut identity, self.interval).ok()?;
+        self.scan_throttle.invalidate();
         self.identity = identity.clone();
         Some(identity)
     }
@@ -261,45 +263,47 @@ impl AddressTracker {
     /// Applies a reloaded valid_ips.
     pub fn set_allowed_networks(&mut self, allowed_networks: NetworkList) {
         self.allowed_networks = allowed_networks;
-        self.scan_gate.invalidate();
+        self.scan_throttle.invalidate();
     }
 
     /// Time until the next scan. `normal_interval` applies once the address is stable.
     pub fn scan_interval(&self, now: Timestamp, normal_interval: Duration) -> Duration {
         let is_settled = match self.state {
-            Advertising::Waiting(_) => false,
-            Advertising::Since(since) => self.candidate.is_none() && !self.is_lost && now.since(since) > SETTLED_AFTER,
+            AdvertisingState::Waiting(_) => false,
+            AdvertisingState::Since(since) => {
+                self.candidate.is_none() && !self.is_address_lost && now.since(since) > ADDRESS_STABLE_AFTER
+            }
         };
         if is_settled { normal_interval } else { FAST_SCAN_INTERVAL.min(normal_interval) }
     }
 
     /// Rescans the addresses if they may have changed. Returns the new identity when a change is confirmed.
     pub fn scan(&mut self, now: Timestamp, uptime: Duration, activity: &PeerActivity) -> Option<Identity> {
-        if matches!((&self.preference, &self.state), (AddressPreference::Address(_), Advertising::Since(_))) {
+        if matches!((&self.preference, &self.state), (AddressPreference::Address(_), AdvertisingState::Since(_))) {
             return None;
         }
         let family_abandoned = self.abandon_silent_family(now, activity);
         if family_abandoned {
-            self.scan_gate.invalidate();
+            self.scan_throttle.invalidate();
         }
-        if !self.scan_gate.needs_scan(now, &activity.known_peers) {
+        if !self.scan_throttle.needs_scan(now, &activity.known_peers) {
             return None;
         }
-        let advertised = match self.choose(&activity.known_peers) {
+        let advertised = match self.choose_addresses(&activity.known_peers) {
             Ok(advertised) => advertised,
             Err(error) => return self.handle_no_address(uptime, error),
         };
-        self.is_lost = false;
-        let identity = self.identity_with(advertised).ok()?;
+        self.is_address_lost = false;
+        let identity = self.identity_with_addresses(advertised).ok()?;
         let is_same = identity == self.identity;
         let is_confirmed = match self.state {
             // The network was already up; only name resolution was missing.
-            Advertising::Waiting(AdvertiseError::Unresolved) => true,
-            Advertising::Waiting(_) => false,
-            Advertising::Since(_) => family_abandoned,
+            AdvertisingState::Waiting(AdvertiseError::Unresolved) => true,
+            AdvertisingState::Waiting(_) => false,
+            AdvertisingState::Since(_) => family_abandoned,
         };
         if is_same && self.no_address_reason().is_none() {
-            self.scan_gate.confirm(now);
+            self.scan_throttle.record_unchanged_scan(now);
             self.candidate = None;
             return None;
         }
@@ -312,7 +316,7 @@ impl AddressTracker {
         }
         self.candidate = None;
         if self.no_address_reason().is_some() || identity.endpoint != self.identity.endpoint {
-            self.state = Advertising::Since(now);
+            self.state = AdvertisingState::Since(now);
         }
         self.identity = identity.clone();
         Some(identity)
@@ -322,9 +326,9 @@ impl AddressTracker {
     fn handle_no_address(&mut self, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
         self.candidate = None;
         match &mut self.state {
-            Advertising::Waiting(previous_error) => *previous_error = error,
-            Advertising::Since(_) => {
-                self.is_lost = true;
+            AdvertisingState::Waiting(previous_error) => *previous_error = error,
+            AdvertisingState::Since(_) => {
+                self.is_address_lost = true;
                 return None;
             }
         }
@@ -346,7 +350,7 @@ impl AddressTracker {
         sole_address.unwrap_or(NO_ADDRESS)
     }
 
-    fn choose(&self, known_peers: &[SocketAddr]) -> Result<AdvertisedAddresses, AdvertiseError> {
+    fn choose_addresses(&self, known_peers: &[SocketAddr]) -> Result<AdvertisedAddresses, AdvertiseError> {
         let advertised_address = self.no_address_reason().is_none().then_some(self.identity.endpoint.address);
         let peers = [&self.seeds.addresses, known_peers].concat();
         let needs = AddressRequirements {
@@ -360,19 +364,19 @@ impl AddressTracker {
     }
 
     /// This host's identity with the given addresses.
-    fn identity_with(
+    fn identity_with_addresses(
         &self,
         AdvertisedAddresses { address, secondary: more_addresses }: AdvertisedAddresses,
     ) -> Result<Identity, IdentityError> {
         let endpoint = Endpoint { address, ..self.identity.endpoint };
         let mut identity = Identity { endpoint, extra_addresses: more_addresses, ..self.identity.clone() };
-        trim_to_fit(&mut identity, self.interval)?;
+        trim_identity_to_fit(&mut identity, self.interval)?;
         Ok(identity)
     }
 
     /// Marks the advertised family as silent if only the other family gets replies. Returns whether it did.
     fn abandon_silent_family(&mut self, now: Timestamp, activity: &PeerActivity) -> bool {
-        let Advertising::Since(since) = self.state else { return false };
+        let AdvertisingState::Since(since) = self.state else { return false };
         let family = Family::from_address(self.identity.endpoint.address);
         let other_family = match family {
             Family::V4 => Family::V6,
@@ -407,7 +411,7 @@ pub fn address_preference(settings: &DaemonSettings) -> AddressPreference {
 }
 
 /// Drops secondary addresses until the host metadata fits.
-fn trim_to_fit(identity: &mut Identity, interval: Duration) -> Result<(), MetadataError> {
+fn trim_identity_to_fit(identity: &mut Identity, interval: Duration) -> Result<(), MetadataError> {
     loop {
         match check_metadata(&provisional_metadata(identity, interval)) {
             Err(MetadataError::TooLong(_)) if identity.extra_addresses.pop().is_some() => {}

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_count_is_bounded() {
+    fn number_of_remembered_datagrams_is_bounded() {
         let mut sent = SentDatagrams::default();
         let destination = SocketAddr::from(([10, 0, 0, 1], 1288));
         for number in 0..10_000u32 {

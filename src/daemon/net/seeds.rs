@@ -19,8 +19,8 @@ use crate::os::net::sockets::ListenAddress;
 
 /// Bounds of the retry interval while a name does not resolve or this host has no peers. The interval grows by a
 /// quarter each time, so a late DNS update is noticed within a quarter of its own delay, plus a second.
-const RETRY_MIN: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Refresh interval when all names resolve and peers are reachable.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
@@ -44,7 +44,7 @@ pub(crate) enum ResolverRequest {
 }
 
 /// The seeds that need no lookup.
-pub(crate) fn literal_seeds(seed_hosts: &[HostAddress]) -> ResolvedSeeds {
+pub(crate) fn ip_literal_seeds(seed_hosts: &[HostAddress]) -> ResolvedSeeds {
     let address = |host: &HostAddress| match host {
         HostAddress::Address(address) => Some(*address),
         HostAddress::Name(..) => None,
@@ -55,7 +55,7 @@ pub(crate) fn literal_seeds(seed_hosts: &[HostAddress]) -> ResolvedSeeds {
 
 /// A line of machines.txt with its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SeedLine {
+pub(crate) struct ResolvedSeedEntry {
     pub host: HostAddress,
     /// Empty if the name has not resolved yet.
     pub addresses: Vec<SocketAddr>,
@@ -73,42 +73,45 @@ pub(crate) struct LocalEndpoint {
 impl LocalEndpoint {
     fn matches(self, seed: SocketAddr) -> bool {
         match self.listen {
-            ListenAddress::All => addresses::is_self(seed, self.port),
+            ListenAddress::All => addresses::is_own_endpoint(seed, self.port),
             // Several daemons can share loopback, each with its own address.
             ListenAddress::Only(address) => seed == SocketAddr::new(address, self.port),
         }
     }
 
-    fn seed_line(self, host: &HostAddress, addresses: Vec<SocketAddr>) -> SeedLine {
+    fn resolved_entry(self, host: &HostAddress, addresses: Vec<SocketAddr>) -> ResolvedSeedEntry {
         let is_local = addresses.iter().any(|address| self.matches(*address));
-        SeedLine { host: host.clone(), addresses, is_local }
+        ResolvedSeedEntry { host: host.clone(), addresses, is_local }
     }
 
-    fn remote_seeds(self, lines: &[SeedLine]) -> ResolvedSeeds {
+    fn remote_seeds(self, lines: &[ResolvedSeedEntry]) -> ResolvedSeeds {
         let mut addresses: Vec<SocketAddr> =
-            lines.iter().flat_map(|seed_line| seed_line.addresses.iter().copied()).collect();
+            lines.iter().flat_map(|resolved_entry| resolved_entry.addresses.iter().copied()).collect();
         addresses.retain(|seed| !self.matches(*seed));
         addresses.sort_unstable();
         addresses.dedup();
-        ResolvedSeeds { addresses, is_unresolved: lines.iter().any(|seed_line| seed_line.addresses.is_empty()) }
+        ResolvedSeeds {
+            addresses,
+            is_unresolved: lines.iter().any(|resolved_entry| resolved_entry.addresses.is_empty()),
+        }
     }
 }
 
 /// Resolves seed lists until the request channel closes, and sends the core all addresses except this host's.
 /// `on_lines` receives the result for each line. If `use_discovery` is set, an empty list triggers DNS discovery.
-pub(crate) fn resolve(
+pub(crate) fn resolver_loop(
     requests: &Receiver<ResolverRequest>,
     commands: &WakingSender<CoreCommand>,
     local: LocalEndpoint,
     use_discovery: bool,
     is_alone: impl Fn() -> bool,
-    on_lines: impl Fn(Vec<SeedLine>),
+    on_lines: impl Fn(Vec<ResolvedSeedEntry>),
 ) {
     let Ok(ResolverRequest::SetSeeds(mut seed_hosts)) = requests.recv() else { return };
-    let mut retry_delay = RETRY_MIN;
+    let mut retry_delay = RETRY_DELAY_MIN;
     let mut had_unresolved = false;
     let mut last_sent = None;
-    let mut publish = |lines: &[SeedLine], force: bool| {
+    let mut publish = |lines: &[ResolvedSeedEntry], force: bool| {
         let seeds = local.remote_seeds(lines);
         on_lines(lines.to_vec());
         let should_send = force || last_sent.as_ref() != Some(&seeds);
@@ -116,8 +119,8 @@ pub(crate) fn resolve(
         !should_send || commands.send(CoreCommand::Seeds(seeds)).is_ok()
     };
     let unresolved_line =
-        |host: &HostAddress| local.seed_line(host, literal_seeds(std::slice::from_ref(host)).addresses);
-    let mut lines: Vec<SeedLine> = Vec::new();
+        |host: &HostAddress| local.resolved_entry(host, ip_literal_seeds(std::slice::from_ref(host)).addresses);
+    let mut lines: Vec<ResolvedSeedEntry> = Vec::new();
     let mut is_new_list = true;
     loop {
         // Deliver literal addresses before any lookup.
@@ -132,7 +135,7 @@ pub(crate) fn resolve(
             for (index, addresses) in batch {
                 // Keep the last known addresses if a lookup fails.
                 if !addresses.is_empty() {
-                    lines[*index] = local.seed_line(&seed_hosts[*index], addresses.clone());
+                    lines[*index] = local.resolved_entry(&seed_hosts[*index], addresses.clone());
                 }
             }
             is_core_alive &= publish(&lines, false);
@@ -141,14 +144,14 @@ pub(crate) fn resolve(
         if needs_discovery && is_alone() {
             let discovered = discovery::discover_peers(local.port);
             if let Some(host) = discovery::seed_entry(local.port).filter(|_| !discovered.is_empty()) {
-                lines = vec![local.seed_line(&host, discovered)];
+                lines = vec![local.resolved_entry(&host, discovered)];
                 is_core_alive &= publish(&lines, false);
             }
         }
         if !is_core_alive {
             return;
         }
-        let has_unresolved = lines.iter().any(|seed_line| seed_line.addresses.is_empty());
+        let has_unresolved = lines.iter().any(|resolved_entry| resolved_entry.addresses.is_empty());
         if has_unresolved && !had_unresolved {
             info!("some seed host names do not resolve yet; retrying");
         }
@@ -160,16 +163,16 @@ pub(crate) fn resolve(
             (true, false) => REFRESH_INTERVAL,
             (false, _) => Duration::MAX,
         };
-        retry_delay = if should_retry { (retry_delay + retry_delay / 4).min(RETRY_MAX) } else { RETRY_MIN };
+        retry_delay = if should_retry { (retry_delay + retry_delay / 4).min(RETRY_DELAY_MAX) } else { RETRY_DELAY_MIN };
         let received = match delay {
             Duration::MAX => requests.recv().map_err(|_| RecvTimeoutError::Disconnected),
             delay => requests.recv_timeout(delay),
         };
         match received {
             Ok(ResolverRequest::SetSeeds(list)) => {
-                (seed_hosts, retry_delay, is_new_list) = (list, RETRY_MIN, true);
+                (seed_hosts, retry_delay, is_new_list) = (list, RETRY_DELAY_MIN, true);
             }
-            Ok(ResolverRequest::ResolveNow) => retry_delay = RETRY_MIN,
+            Ok(ResolverRequest::ResolveNow) => retry_delay = RETRY_DELAY_MIN,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
@@ -179,7 +182,7 @@ pub(crate) fn resolve(
 /// Returns the addresses resolved within `timeout`, and whether any name remains unresolved.
 #[must_use]
 pub fn resolve_with_timeout(seed_hosts: Vec<HostAddress>, timeout: Duration) -> (Vec<SocketAddr>, bool) {
-    let ResolvedSeeds { mut addresses, is_unresolved } = literal_seeds(&seed_hosts);
+    let ResolvedSeeds { mut addresses, is_unresolved } = ip_literal_seeds(&seed_hosts);
     let (results, receiver) = channel::unbounded();
     let mut unresolved_count = seed_hosts.iter().filter(|host| matches!(host, HostAddress::Name(..))).count();
     if is_unresolved {

@@ -10,10 +10,10 @@ use tracing::debug;
 use super::address::{KNOWN_PEERS_MAX, PeerActivity};
 use super::recent_sends::SentDatagrams;
 use crate::cluster::auth::SessionKeys;
-use crate::cluster::gossip::Input;
-use crate::cluster::membership::{Action, Membership, Receipt, Source, Transmit};
+use crate::cluster::gossip::NodeInput;
+use crate::cluster::membership::{IoAction, Membership, ReceiveOutcome, Transmission, TransmitSource};
 use crate::daemon::log;
-use crate::daemon::log::rate_limit::LineLimit;
+use crate::daemon::log::rate_limit::LogRateLimiter;
 use crate::facts::HostFacts;
 use crate::model::{BackfillMessage, Family, NodeId, Timestamp, is_advertisable};
 use crate::os::clock;
@@ -25,7 +25,7 @@ const RECEIVE_BATCH_SIZE: usize = 256;
 
 /// Traffic counters since startup.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Traffic {
+pub(crate) struct TrafficCounters {
     pub datagrams_in: u64,
     pub datagrams_out: u64,
     pub bytes_in: u64,
@@ -38,15 +38,15 @@ pub(crate) struct Traffic {
 pub(crate) struct Transport {
     pub membership: Membership,
     pub sockets: Arc<GossipSockets>,
-    pub traffic: Traffic,
+    pub traffic: TrafficCounters,
     recent_sends: SentDatagrams,
     /// Rate limit for log lines about peers.
-    pub line_limit: LineLimit,
+    pub log_rate_limiter: LogRateLimiter,
     /// A sample of this host's metrics is due.
     pub is_sample_due: bool,
     /// An address scan is due, for example because a peer reached this host before it had an address.
     pub is_scan_due: bool,
-    first_contact: Option<SocketAddr>,
+    first_peer_address: Option<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
     last_received: [Option<Timestamp>; 2],
     /// Time of the last address change.
@@ -65,12 +65,12 @@ impl Transport {
         Self {
             membership,
             sockets: Arc::new(sockets),
-            traffic: Traffic::default(),
+            traffic: TrafficCounters::default(),
             recent_sends: SentDatagrams::default(),
-            line_limit: LineLimit::default(),
+            log_rate_limiter: LogRateLimiter::default(),
             is_sample_due: false,
             is_scan_due: false,
-            first_contact: None,
+            first_peer_address: None,
             last_received: [None; 2],
             address_changed_at: now,
             backfill_sender,
@@ -78,8 +78,8 @@ impl Transport {
     }
 
     /// Feeds `input` to the membership and performs the resulting actions.
-    pub fn handle_input(&mut self, input: Input) {
-        self.membership.step(clock::now(), input);
+    pub fn handle_input(&mut self, input: NodeInput) {
+        self.membership.handle_input(clock::now(), input);
         self.run_actions();
     }
 
@@ -92,40 +92,40 @@ impl Transport {
     /// Receives datagrams, then runs timers. In this order, a queued heartbeat is not counted as missed.
     pub fn receive_and_tick(&mut self, buffer: &mut ReceiveBuffer, is_ready: impl Fn(usize) -> bool) {
         let sockets = Arc::clone(&self.sockets);
-        sockets.receive(buffer, RECEIVE_BATCH_SIZE, is_ready, |arrival| self.handle_arrival(arrival));
+        sockets.receive(buffer, RECEIVE_BATCH_SIZE, is_ready, |arrival| self.handle_socket_event(arrival));
         if self.membership.deadline() <= clock::now() {
-            self.handle_input(Input::Tick);
+            self.handle_input(NodeInput::Tick);
         }
     }
 
     /// Processes ICMP errors for sent datagrams.
     pub fn receive_errors(&mut self, buffer: &mut ReceiveBuffer) {
         let sockets = Arc::clone(&self.sockets);
-        sockets.receive_errors(buffer, RECEIVE_BATCH_SIZE, |arrival| self.handle_arrival(arrival));
+        sockets.receive_errors(buffer, RECEIVE_BATCH_SIZE, |arrival| self.handle_socket_event(arrival));
     }
 
-    fn handle_arrival(&mut self, arrival: SocketEvent<'_>) {
+    fn handle_socket_event(&mut self, arrival: SocketEvent<'_>) {
         match arrival {
             SocketEvent::Datagram { from, to, queue_delay: lag, bytes } => {
                 self.traffic.datagrams_in += 1;
                 self.traffic.bytes_in += bytes.len() as u64;
                 let now = clock::now();
-                match (self.membership.receive(now, from, to, lag, bytes), self.membership.is_mute()) {
+                match (self.membership.receive(now, from, to, lag, bytes), self.membership.is_messaging_disabled()) {
                     // The route back to this peer reveals a usable local address.
-                    (Receipt::Accepted | Receipt::Hello, true) => {
-                        self.is_scan_due |= self.first_contact.replace(from).is_none();
+                    (ReceiveOutcome::Accepted | ReceiveOutcome::Hello, true) => {
+                        self.is_scan_due |= self.first_peer_address.replace(from).is_none();
                     }
-                    (Receipt::Accepted, false) => {
+                    (ReceiveOutcome::Accepted, false) => {
                         self.last_received[family_index(Family::from_address(from.ip()))] = Some(now)
                     }
-                    (Receipt::Rejected(reason), _) => debug!("rejected a datagram from {from}: {reason:?}"),
-                    (Receipt::Hello, false) => {}
+                    (ReceiveOutcome::Rejected(reason), _) => debug!("rejected a datagram from {from}: {reason:?}"),
+                    (ReceiveOutcome::Hello, false) => {}
                 }
                 self.run_actions();
             }
-            SocketEvent::Refused { address, quoted } => {
+            SocketEvent::Refused { address, original_payload: quoted } => {
                 if self.recent_sends.contains(clock::now(), address, quoted) {
-                    self.handle_input(Input::PortUnreachable { address });
+                    self.handle_input(NodeInput::PortUnreachable { address });
                 }
             }
         }
@@ -135,25 +135,25 @@ impl Transport {
     pub fn run_actions(&mut self) {
         while let Some(action) = self.membership.poll(clock::now()) {
             match action {
-                Action::Transmit(transmit) => self.transmit(&transmit),
+                IoAction::Transmission(transmit) => self.transmit(&transmit),
                 // If the queue is full, the requester retries.
-                Action::Backfill(sender, message) => drop(self.backfill_sender.try_send((sender, message))),
-                Action::Measure => self.is_sample_due = true,
-                Action::GenerateSession => {
+                IoAction::Backfill(sender, message) => drop(self.backfill_sender.try_send((sender, message))),
+                IoAction::Measure => self.is_sample_due = true,
+                IoAction::GenerateSession => {
                     let is_authentic = self.membership.session().public_key().is_some();
                     self.membership
                         .start_session(clock::now(), SessionKeys::generate(entropy::random_bytes(), is_authentic));
                 }
-                Action::Event(event) => log::log_event(&event, |line_len| self.line_limit.allows(line_len)),
+                IoAction::Event(event) => log::log_event(&event, |line_len| self.log_rate_limiter.allows(line_len)),
             }
         }
     }
 
-    fn transmit(&mut self, Transmit { source, to, datagrams, .. }: &Transmit) {
+    fn transmit(&mut self, Transmission { source, to, datagrams, .. }: &Transmission) {
         for bytes in datagrams {
             let result = match source {
-                Source::Reply(address) => self.sockets.send_reply(*address, *to, bytes),
-                Source::NextPort => self.sockets.send(*to, bytes),
+                TransmitSource::Reply(address) => self.sockets.send_reply(*address, *to, bytes),
+                TransmitSource::NextPort => self.sockets.send(*to, bytes),
             };
             match result {
                 Ok(()) => {
@@ -183,7 +183,7 @@ impl Transport {
     pub fn peer_activity(&self) -> PeerActivity {
         let [v4, v6] = self.last_received;
         let mut known_peers = self.membership.node().peer_addresses(KNOWN_PEERS_MAX);
-        known_peers.extend(self.first_contact);
+        known_peers.extend(self.first_peer_address);
         known_peers.retain(|peer| is_advertisable(peer.ip()));
         PeerActivity { known_peers, last_received_v4: v4, last_received_v6: v6 }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::facts::{FactSource, HostFacts, Kind, submitted_fact_kind};
+use crate::facts::{FactKind, FactSource, HostFacts, submitted_fact_kind};
 use crate::model::{OptionalFacts, Timestamp};
 
 /// Helpers report at least once a minute. Their facts expire after this long.
@@ -22,13 +22,13 @@ impl ExternalFacts {
     }
 
     /// Adds the unexpired facts.
-    pub fn add_to(&mut self, now: Timestamp, facts: &mut HostFacts) {
+    pub fn add_to_facts(&mut self, now: Timestamp, facts: &mut HostFacts) {
         self.0.retain(|_, (received_at, ..)| now.since(*received_at) < FACT_TTL);
         for (number, (_, source, bytes)) in &self.0 {
             match submitted_fact_kind(*source, *number) {
-                Some(Kind::Report) => facts.report_facts.put(*number, bytes),
-                Some(Kind::Metadata) => facts.metadata_facts.put(*number, bytes),
-                Some(Kind::Header) | None => {}
+                Some(FactKind::Report) => facts.report_facts.put(*number, bytes),
+                Some(FactKind::Metadata) => facts.metadata_facts.put(*number, bytes),
+                Some(FactKind::Header) | None => {}
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::facts::{CheckLevel, CheckResult, Drain, HostFacts};
+use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
 use crate::model::Timestamp;
 
 /// How long a failure is advertised before draining, so that every host knows which others are failing too.
@@ -28,7 +28,9 @@ impl HealthState {
         facts: &mut HostFacts,
         may_drain: impl FnOnce() -> bool,
     ) {
-        let Some(result) = CheckResult::from_facts(facts).filter(|result| result.level >= CheckLevel::Failing) else {
+        let Some(result) =
+            HealthCheckResult::from_facts(facts).filter(|result| result.level >= HealthCheckLevel::Failing)
+        else {
             *self = Self::default();
             return;
         };
@@ -38,11 +40,11 @@ impl HealthState {
             self.drained_since = Some(now);
         }
         let Some(drained_since) = self.drained_since else { return };
-        CheckResult { level: CheckLevel::Drained, ..result.clone() }.add_to(facts);
+        HealthCheckResult { level: HealthCheckLevel::Drained, ..result.clone() }.add_to_facts(facts);
         // The reason of a manual drain takes precedence.
         if !facts.refuses_work {
             Drain::new(DRAIN_AUTHOR, &result.reason, now.since(drained_since).as_secs(), facts.uptime_seconds)
-                .add_to(facts);
+                .add_to_facts(facts);
         }
     }
 }
@@ -53,40 +55,41 @@ mod tests {
 
     fn failing_facts() -> HostFacts {
         let mut facts = HostFacts { uptime_seconds: Some(1_000), ..HostFacts::default() };
-        CheckResult::new(CheckLevel::Failing, "sshd", "refuses port 22").add_to(&mut facts);
+        HealthCheckResult::new(HealthCheckLevel::Failing, "sshd", "refuses port 22").add_to_facts(&mut facts);
         facts
     }
 
     #[test]
-    fn failing_check_drains_after_delay_and_keeps_manual_drain() {
+    fn failed_check_drains_host_after_delay_unless_already_drained() {
         let at = |seconds: u64| Timestamp::from_micros(1).after(Duration::from_secs(seconds));
         let (mut health, second) = (HealthState::default(), Duration::from_secs(1));
         let evaluate = |health: &mut HealthState, seconds, mut facts: HostFacts, may_drain| {
             health.evaluate(at(seconds), second, &mut facts, || may_drain);
-            (facts.refuses_work, CheckResult::from_facts(&facts).map(|result| result.level))
+            (facts.refuses_work, HealthCheckResult::from_facts(&facts).map(|result| result.level))
         };
-        assert_eq!(evaluate(&mut health, 0, failing_facts(), true), (false, Some(CheckLevel::Failing)));
-        assert_eq!(evaluate(&mut health, 4, failing_facts(), true), (false, Some(CheckLevel::Failing)));
+        assert_eq!(evaluate(&mut health, 0, failing_facts(), true), (false, Some(HealthCheckLevel::Failing)));
+        assert_eq!(evaluate(&mut health, 4, failing_facts(), true), (false, Some(HealthCheckLevel::Failing)));
         assert_eq!(
             evaluate(&mut health, 5, failing_facts(), false),
-            (false, Some(CheckLevel::Failing)),
+            (false, Some(HealthCheckLevel::Failing)),
             "too many other hosts are drained"
         );
-        assert_eq!(evaluate(&mut health, 6, failing_facts(), true), (true, Some(CheckLevel::Drained)));
+        assert_eq!(evaluate(&mut health, 6, failing_facts(), true), (true, Some(HealthCheckLevel::Drained)));
         assert_eq!(
             evaluate(&mut health, 7, failing_facts(), false),
-            (true, Some(CheckLevel::Drained)),
+            (true, Some(HealthCheckLevel::Drained)),
             "an existing drain is kept"
         );
         let mut manually_drained = HostFacts::default();
-        Drain::new("ada", "new disk", 0, None).add_to(&mut manually_drained);
+        Drain::new("ada", "new disk", 0, None).add_to_facts(&mut manually_drained);
         assert_eq!(evaluate(&mut health, 8, manually_drained, true), (true, None));
         assert_eq!(evaluate(&mut health, 9, HostFacts::default(), true), (false, None));
-        assert_eq!(evaluate(&mut health, 10, failing_facts(), true), (false, Some(CheckLevel::Failing)));
-        let add_warning =
-            |facts: &mut HostFacts| CheckResult::new(CheckLevel::Warning, "disk", "91 % full").add_to(facts);
+        assert_eq!(evaluate(&mut health, 10, failing_facts(), true), (false, Some(HealthCheckLevel::Failing)));
+        let add_warning = |facts: &mut HostFacts| {
+            HealthCheckResult::new(HealthCheckLevel::Warning, "disk", "91 % full").add_to_facts(facts)
+        };
         let mut warned = HostFacts::default();
         add_warning(&mut warned);
-        assert_eq!(evaluate(&mut health, 99, warned, true), (false, Some(CheckLevel::Warning)));
+        assert_eq!(evaluate(&mut health, 99, warned, true), (false, Some(HealthCheckLevel::Warning)));
     }
 }

@@ -19,7 +19,7 @@ pub const CHECKS_DIR: &str = "checks.d";
 
 /// A kind of helper.
 #[derive(Clone, Debug)]
-pub(crate) enum Helper {
+pub(crate) enum HelperProcessKind {
     /// Reads GPUs, using this `/proc`.
     Gpus(PathBuf),
     /// Runs the programs in this directory.
@@ -27,12 +27,12 @@ pub(crate) enum Helper {
 }
 
 /// Starts a helper for the daemon at `socket`. It exits with this process.
-pub(crate) fn start(socket: &Path, helper: Helper) -> io::Result<()> {
+pub(crate) fn start(socket: &Path, helper: HelperProcessKind) -> io::Result<()> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon").args(["sense", "--socket"]).arg(socket);
     match &helper {
-        Helper::Gpus(proc_root) => command.arg("--proc-root").arg(proc_root),
-        Helper::Programs(dir) => command.arg("--programs").arg(dir),
+        HelperProcessKind::Gpus(proc_root) => command.arg("--proc-root").arg(proc_root),
+        HelperProcessKind::Programs(dir) => command.arg("--programs").arg(dir),
     };
     let mut process = command
         .env(EXIT_ON_STDIN_EOF_VAR, "1")

@@ -18,16 +18,16 @@ use super::waker::Waker;
 use crate::facts::HostFacts;
 use crate::model::Timestamp;
 use crate::os::clock;
-use crate::sensors::{FileBudget, LocalMachine, Metric, Probe, ReadContext, Readings};
+use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadContext, Readings};
 
 /// Poll interval while waiting for the first sample.
 const FIRST_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Time allowed for a replacement thread to read the remaining metrics.
-const REPLACEMENT_TIMEOUT: Duration = Duration::from_millis(250);
+const THREAD_REPLACEMENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The most files that stay open between samples.
-const KEPT_FILES_MAX: usize = 32;
+const KEPT_OPEN_FILES_MAX: usize = 32;
 
 /// Under a lower limit on open files, none stay open.
 const FILE_LIMIT_MIN: u64 = 256;
@@ -51,7 +51,7 @@ pub(super) struct Sensors {
 struct SharedReadings {
     machine: LocalMachine,
     metrics: Vec<Metric>,
-    budget: FileBudget,
+    budget: OpenFileLimit,
     stalls: StallTracker,
     /// Woken when a sample is complete.
     done_waker: Arc<Waker>,
@@ -62,23 +62,23 @@ struct SharedReadings {
 #[derive(Debug, Default)]
 struct SamplingState {
     /// One per metric.
-    slots: Vec<Slot>,
+    slots: Vec<ProbeSlot>,
     reading: Readings,
     threads: usize,
     /// Whether the core is waiting for a sample.
-    is_awaited: bool,
+    is_sample_awaited: bool,
 }
 
 /// The progress of one metric.
 #[derive(Debug)]
-struct Slot {
-    state: SlotState,
+struct ProbeSlot {
+    state: ProbeSlotState,
     /// `None` while a thread is reading the metric.
-    probe: Option<Probe>,
+    probe: Option<MetricProbe>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SlotState {
+enum ProbeSlotState {
     Idle,
     Requested,
     /// Being read since this time.
@@ -93,10 +93,14 @@ impl SharedReadings {
 
 impl SamplingState {
     /// Requests the metrics that are due or were last read under other mounts, unless they are being read.
-    fn request(&mut self, is_due: impl Fn(&Probe) -> bool) {
+    fn request(&mut self, is_due: impl Fn(&MetricProbe) -> bool) {
         for slot in &mut self.slots {
-            if slot.probe.as_ref().is_some_and(|probe| is_due(probe) || !probe.is_valid_for(self.reading.mounts())) {
-                slot.state = SlotState::Requested;
+            if slot
+                .probe
+                .as_ref()
+                .is_some_and(|probe| is_due(probe) || !probe.is_valid_for_mounts(self.reading.mounts()))
+            {
+                slot.state = ProbeSlotState::Requested;
             }
         }
     }
@@ -107,19 +111,19 @@ impl SamplingState {
     }
 
     /// Reads the requested metrics if none of them can hang. Returns whether it did.
-    fn read_instantly(&mut self, shared: &SharedReadings, now: Timestamp) -> bool {
+    fn read_nonblocking_probes(&mut self, shared: &SharedReadings, now: Timestamp) -> bool {
         let mounts = self.reading.mounts().clone();
-        let is_instant = |slot: &Slot| {
-            slot.probe.as_ref().is_some_and(|probe| probe.is_nonblocking() && probe.is_valid_for(&mounts))
+        let cannot_block = |slot: &ProbeSlot| {
+            slot.probe.as_ref().is_some_and(|probe| probe.is_nonblocking() && probe.is_valid_for_mounts(&mounts))
         };
-        if !self.slots.iter().filter(|slot| slot.state == SlotState::Requested).all(is_instant) {
+        if !self.slots.iter().filter(|slot| slot.state == ProbeSlotState::Requested).all(cannot_block) {
             return false;
         }
         let cx = ReadContext { now, mounts: &mounts, budget: &shared.budget, may_block: false };
         for slot in &mut self.slots {
-            if let (SlotState::Requested, Some(probe)) = (slot.state, &mut slot.probe) {
+            if let (ProbeSlotState::Requested, Some(probe)) = (slot.state, &mut slot.probe) {
                 self.reading.update(now, probe.read(&shared.machine, &cx));
-                slot.state = SlotState::Idle;
+                slot.state = ProbeSlotState::Idle;
             }
         }
         true
@@ -128,9 +132,9 @@ impl SamplingState {
     /// Whether every read has either finished or stalled.
     fn is_complete(&self, now: Timestamp) -> bool {
         self.slots.iter().all(|slot| match slot.state {
-            SlotState::Idle => true,
-            SlotState::Requested => false,
-            SlotState::Running(since) => now.since(since) >= STALL_THRESHOLD,
+            ProbeSlotState::Idle => true,
+            ProbeSlotState::Requested => false,
+            ProbeSlotState::Running(since) => now.since(since) >= STALL_THRESHOLD,
         })
     }
 }
@@ -143,13 +147,15 @@ impl Sensors {
         stalls: StallTracker,
         done_waker: Arc<Waker>,
     ) -> std::io::Result<Self> {
-        let new_slot =
-            |metric: &Metric| Slot { state: SlotState::Requested, probe: Some(Probe::new(metric.clone(), &machine)) };
+        let new_slot = |metric: &Metric| ProbeSlot {
+            state: ProbeSlotState::Requested,
+            probe: Some(MetricProbe::new(metric.clone(), &machine)),
+        };
         let state =
             SamplingState { slots: metrics.iter().map(new_slot).collect(), threads: 1, ..SamplingState::default() };
         let (state, work_available) = (Mutex::new(state), Condvar::new());
         let can_keep_files_open = getrlimit(Resource::RLIMIT_NOFILE).is_ok_and(|(soft, _)| soft >= FILE_LIMIT_MIN);
-        let budget = FileBudget::new(if can_keep_files_open { KEPT_FILES_MAX } else { 0 });
+        let budget = OpenFileLimit::new(if can_keep_files_open { KEPT_OPEN_FILES_MAX } else { 0 });
         let shared = Arc::new(SharedReadings { machine, metrics, budget, stalls, done_waker, state, work_available });
         let now = clock::now();
         let mut sensors =
@@ -177,12 +183,12 @@ impl Sensors {
             0 => true,
             period => previous_elapsed / period != elapsed / period,
         });
-        if state.read_instantly(&self.shared, now) && state.is_complete(now) {
+        if state.read_nonblocking_probes(&self.shared, now) && state.is_complete(now) {
             self.pending_request = Some((now, false));
             return;
         }
         state.request_mounts();
-        state.is_awaited = true;
+        state.is_sample_awaited = true;
         drop(state);
         self.pending_request = Some((now.after(STALL_THRESHOLD), false));
         self.shared.work_available.notify_one();
@@ -201,7 +207,7 @@ impl Sensors {
             return None;
         }
         if !state.is_complete(now) && !has_replacement {
-            self.pending_request = Some((now.after(REPLACEMENT_TIMEOUT), true));
+            self.pending_request = Some((now.after(THREAD_REPLACEMENT_TIMEOUT), true));
             state.request_mounts();
             // At most one thread per stalled metric, plus one for the rest.
             if state.threads <= self.shared.metrics.len() && spawn(&self.shared).is_ok() {
@@ -212,7 +218,7 @@ impl Sensors {
         self.pending_request = None;
         let mut reading = Cow::Borrowed(&state.reading);
         for (slot, metric) in state.slots.iter().zip(&self.shared.metrics) {
-            if matches!(slot.state, SlotState::Running(since) if now.since(since) >= STALL_THRESHOLD) {
+            if matches!(slot.state, ProbeSlotState::Running(since) if now.since(since) >= STALL_THRESHOLD) {
                 reading.to_mut().mark_unknown(metric);
             }
         }
@@ -231,12 +237,12 @@ fn sampler_loop(shared: &SharedReadings) {
     let descriptions: Vec<Arc<str>> = shared.metrics.iter().map(describe).collect();
     let mut state = shared.lock_state();
     loop {
-        let Some(index) = state.slots.iter().position(|slot| slot.state == SlotState::Requested) else {
+        let Some(index) = state.slots.iter().position(|slot| slot.state == ProbeSlotState::Requested) else {
             state = shared.work_available.wait(state).expect("a panic ends the process");
             continue;
         };
         let start = clock::now();
-        state.slots[index].state = SlotState::Running(start);
+        state.slots[index].state = ProbeSlotState::Running(start);
         let mut probe = state.slots[index].probe.take().expect("a requested metric is not being read");
         let mounts = state.reading.mounts().clone();
         drop(state);
@@ -251,11 +257,11 @@ fn sampler_loop(shared: &SharedReadings) {
         }
         state = shared.lock_state();
         state.reading.update(now, value);
-        state.slots[index] = Slot { state: SlotState::Idle, probe: Some(probe) };
+        state.slots[index] = ProbeSlot { state: ProbeSlotState::Idle, probe: Some(probe) };
         if !stalled && *state.reading.mounts() != mounts {
             state.request(|_| false);
         }
-        if state.is_complete(now) && std::mem::take(&mut state.is_awaited) {
+        if state.is_complete(now) && std::mem::take(&mut state.is_sample_awaited) {
             // The core takes the lock as soon as it wakes.
             drop(state);
             shared.done_waker.wake();

@@ -35,12 +35,12 @@ impl DrainRecord {
     }
 
     /// Adds the drain to this host's facts unless it has expired.
-    pub fn add_to(&self, facts: &mut HostFacts) {
+    pub fn add_to_facts(&self, facts: &mut HostFacts) {
         let now = clock::wall_seconds();
         if self.until.is_none_or(|until| now < until) {
             let seconds = now.saturating_sub(self.since);
             Drain { until: self.until, ..Drain::new(&self.by, &self.reason, seconds, facts.uptime_seconds) }
-                .add_to(facts);
+                .add_to_facts(facts);
         }
     }
 }

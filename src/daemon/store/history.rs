@@ -25,7 +25,7 @@ const FINAL_SAVE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The contents of the history file. Its age comes from the wall clock, because the monotonic clock resets at boot.
 #[derive(Serialize, Deserialize)]
-struct SavedFile {
+struct HistoryFile {
     wall_seconds: u64,
     #[serde(with = "serde_bytes")]
     past: Vec<u8>,
@@ -69,13 +69,13 @@ impl HistoryStore {
     }
 
     pub fn next_due(&self) -> Timestamp {
-        self.history.due()
+        self.history.next_sample_time()
     }
 
     /// Records the core's sample, if there is a new one. Returns the backfill messages to send.
     pub fn record(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
         let Ok(HistorySample { taken_at, local_id, rows }) = self.samples.try_recv() else { return Vec::new() };
-        self.history.record(taken_at, rows.iter().map(|row| facts::view(row, taken_at)));
+        self.history.record(taken_at, rows.iter().map(|row| facts::host_view_from_row(row, taken_at)));
         if now.since(self.last_saved) >= SAVE_INTERVAL {
             self.last_saved = now;
             drop(self.spawn_save());
@@ -122,7 +122,7 @@ impl HistoryStore {
         let (wall_seconds, encoded_history) = (clock::wall_seconds(), self.history.save());
         let task = move || {
             if let Err(error) =
-                save(&path, &SavedFile { wall_seconds, past: encoded_history, machine_id: machine_id() })
+                save(&path, &HistoryFile { wall_seconds, past: encoded_history, machine_id: machine_id() })
             {
                 warn!("cannot save history to {}: {error}", path.display());
             }
@@ -135,14 +135,14 @@ impl HistoryStore {
     }
 }
 
-fn save(path: &Path, file: &SavedFile) -> io::Result<()> {
+fn save(path: &Path, file: &HistoryFile) -> io::Result<()> {
     let mut bytes = Vec::new();
     ciborium::into_writer(file, &mut bytes).map_err(io::Error::other)?;
     atomic_file::create_parent_dirs(path)?;
     atomic_file::write_unsynced(path, bytes)
 }
 
-fn load(path: &Path) -> io::Result<Option<SavedFile>> {
+fn load(path: &Path) -> io::Result<Option<HistoryFile>> {
     let file = super::read(path)?.map(|bytes| ciborium::from_reader(&*bytes));
     file.transpose().map_err(|_| io::Error::other(RestoreError::Damaged))
 }
@@ -151,11 +151,11 @@ fn restore(now: Timestamp, path: &Path, empty: History) -> io::Result<History> {
     let Some(file) = load(path)? else { return Ok(empty) };
     let now_seconds = clock::wall_seconds();
     if now_seconds < file.wall_seconds {
-        let behind = file.wall_seconds - now_seconds;
-        warn!("the clock is {behind} s behind {}; treating that history as just saved", path.display());
+        let seconds_behind = file.wall_seconds - now_seconds;
+        warn!("the clock is {seconds_behind} s behind {}; treating that history as just saved", path.display());
     }
     empty
-        .restored(now, &file.past, Duration::from_secs(now_seconds.saturating_sub(file.wall_seconds)))
+        .restore_from_bytes(now, &file.past, Duration::from_secs(now_seconds.saturating_sub(file.wall_seconds)))
         .map_err(io::Error::other)
 }
 
@@ -164,6 +164,6 @@ fn machine_id() -> Option<String> {
 }
 
 /// Whether the history file at `path` is known to come from another machine.
-pub(super) fn is_foreign(path: &Path) -> bool {
+pub(super) fn is_from_other_machine(path: &Path) -> bool {
     load(path).ok().flatten().is_some_and(|file| file.machine_id.is_some() && file.machine_id != machine_id())
 }

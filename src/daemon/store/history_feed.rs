@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::history::STEP;
+use crate::cluster::history::STEP_DURATION;
 use crate::daemon::waker::WakingSender;
 use crate::model::{NodeId, Row, Timestamp};
 
 /// How long a sample may wait for another event to wake the core.
-const SLACK: Duration = Duration::from_millis(500);
+const SAMPLE_DELAY_TOLERANCE: Duration = Duration::from_millis(500);
 
 /// The table at one step.
 #[derive(Debug)]
@@ -30,13 +30,13 @@ pub(crate) struct HistoryFeed {
 impl HistoryFeed {
     /// When the core must wake for the next sample.
     pub fn deadline(&self) -> Timestamp {
-        self.due.after(SLACK)
+        self.due.after(SAMPLE_DELAY_TOLERANCE)
     }
 
     /// Never blocks. If the client thread has stalled, the history gets a gap.
     pub fn send(&mut self, sample: HistorySample) {
-        let missed_steps = sample.taken_at.since(self.due).as_secs() / STEP.as_secs();
-        self.due = self.due.after(Duration::from_secs((missed_steps + 1) * STEP.as_secs()));
+        let missed_steps = sample.taken_at.since(self.due).as_secs() / STEP_DURATION.as_secs();
+        self.due = self.due.after(Duration::from_secs((missed_steps + 1) * STEP_DURATION.as_secs()));
         if self.samples.sender.try_send(sample).is_ok() {
             self.samples.waker.wake();
         }

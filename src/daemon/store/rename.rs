@@ -21,8 +21,8 @@ pub(crate) fn adopt_previous_state(dir: &Path, client_port: u16) {
     let candidates: Vec<PathBuf> = siblings
         .flatten()
         .map(|entry| entry.path())
-        .filter(|other| adds_domain(dir, other) || adds_domain(other, dir))
-        .filter(|other| has_state(other) && !history::is_foreign(&other.join(&history)))
+        .filter(|other| is_same_name_with_domain(dir, other) || is_same_name_with_domain(other, dir))
+        .filter(|other| has_state(other) && !history::is_from_other_machine(&other.join(&history)))
         .collect();
     let previous = match &candidates[..] {
         [] => return,
@@ -39,7 +39,7 @@ pub(crate) fn adopt_previous_state(dir: &Path, client_port: u16) {
 }
 
 /// Whether the name of `long` is the name of `short` followed by a domain.
-fn adds_domain(short: &Path, long: &Path) -> bool {
+fn is_same_name_with_domain(short: &Path, long: &Path) -> bool {
     let parts = long.file_name().and_then(|name| name.to_str()?.split_once('.'));
     parts.is_some_and(|(host, _)| short.file_name().is_some_and(|name| name == host))
 }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_follows_only_the_same_host() {
+    fn state_files_are_adopted_only_from_the_same_host() {
         for (old, new, should_move) in
             [("n1", "n1.a.edu", true), ("n1.a.edu", "n1", true), ("n1.a.edu", "n1.b.edu", false), ("n1", "n10", false)]
         {

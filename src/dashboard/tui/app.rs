@@ -15,8 +15,8 @@ use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
 use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::{Style, history, host_details};
-use crate::cli::trends::{TrendCache, Trends};
+use crate::cli::render::{ColourStyle, history, host_details};
+use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
 use crate::model::{HistoryQuery, HostName};
@@ -24,18 +24,18 @@ use crate::os::clock;
 use crate::os::fs::atomic_file;
 
 /// The redraw interval, and the shortest refresh interval.
-const TICK: Duration = Duration::from_millis(250);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
-type Update = Result<(HostTable, Trends), Failure>;
+type PollResult = Result<(HostTable, LoadTrendByHost), Failure>;
 
 /// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
-    let (updates, refresh) = start_polling(query.clone(), interval.max(TICK))?;
+    let (updates, refresh) = start_polling(query.clone(), interval.max(REDRAW_INTERVAL))?;
     let mut app = App { screen, query, client, terminal: RawTerminal::open()?, history: String::new() };
     loop {
         updates.try_iter().for_each(|update| app.update(update));
         app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
-        if !poll(TICK)? {
+        if !poll(REDRAW_INTERVAL)? {
             continue;
         }
         let action = match read()? {
@@ -59,7 +59,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             Action::Undrain(names) => app.run_subcommand("undrain", &names)?,
             Action::Write(file, names) => {
                 app.screen.status_message = match atomic_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
-                    Ok(()) => format!("wrote {} to {file}", super::table::host_count(names.len())),
+                    Ok(()) => format!("wrote {} to {file}", super::table::format_host_count(names.len())),
                     Err(error) => format!("cannot write {file}: {error}"),
                 };
             }
@@ -69,13 +69,13 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
 }
 
 /// Returns the updates, and a channel that requests one immediately.
-fn start_polling(query: HostQuery, interval: Duration) -> io::Result<(Receiver<Update>, Sender<()>)> {
+fn start_polling(query: HostQuery, interval: Duration) -> io::Result<(Receiver<PollResult>, Sender<()>)> {
     let (sender, updates) = channel::bounded(1);
     let (refresh, requests) = channel::bounded(1);
     let mut trends = TrendCache::new();
-    let mut fetch = move || -> Update {
+    let mut fetch = move || -> PollResult {
         let mut table = query.fetch()?.table;
-        down_hosts::add(&query, &mut table);
+        down_hosts::append_expired_hosts(&query, &mut table);
         Ok((table, trends.fetch(&query).unwrap_or_default()))
     };
     thread::Builder::new().name("poll".to_owned()).spawn(move || {
@@ -96,7 +96,7 @@ struct App<'a> {
 }
 
 impl App<'_> {
-    fn update(&mut self, update: Update) {
+    fn update(&mut self, update: PollResult) {
         self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.message));
         if let Ok((table, trends)) = update {
             self.screen.listing.update(clock::now(), table, trends);
@@ -114,11 +114,12 @@ impl App<'_> {
     }
 
     fn render_details(&mut self) {
-        let Some(name) = self.screen.detailed_host() else { return };
+        let Some(name) = self.screen.host_shown_in_details() else { return };
         let table = &self.screen.listing.table;
         let ranking = self.query.rank(table);
-        let render =
-            |host| host_details::host(host, &ranking, self.query.policy(), time::format_local, Style::Plain) + "\n";
+        let render = |host| {
+            host_details::host(host, &ranking, self.query.policy(), time::format_local, ColourStyle::Plain) + "\n"
+        };
         let text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
         self.screen.set_details(text + &self.history);
     }

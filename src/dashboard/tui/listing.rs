@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::cli::render::Style;
+use crate::cli::render::ColourStyle;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search;
-use crate::cli::trends::Trends;
+use crate::cli::trends::LoadTrendByHost;
 use crate::client::HostTable;
-use crate::facts::{Gpus, Presence};
+use crate::facts::{Gpus, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::{HostView, NodeId, Timestamp};
-use crate::scheduler::placement::{Criteria, Filter, Policy, rank};
+use crate::scheduler::placement::{Filter, Policy, SelectionCriteria, rank};
 
 /// The order of the hosts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -56,7 +56,7 @@ pub(crate) enum Row {
 #[derive(Debug)]
 pub(crate) struct Listing {
     pub table: HostTable,
-    pub trends: Trends,
+    pub trends: LoadTrendByHost,
     pub fetched_at: Timestamp,
     pub sort: SortKey,
     is_reversed: bool,
@@ -70,23 +70,23 @@ pub(crate) struct Listing {
     /// For each host, whether the typed filter selects all of its GPUs.
     search_matches: Vec<bool>,
     /// The indices of all hosts in name order.
-    by_name: Vec<usize>,
+    indices_by_name: Vec<usize>,
     /// The indices of the hosts that match the filters.
-    pub matching: Vec<usize>,
+    pub matching_indices: Vec<usize>,
     pub rows: Vec<Row>,
     pub gpu_heading: String,
     /// The selected row.
     pub cursor: usize,
     /// Its host and the offset among that host's rows, which the cursor follows when rows move.
-    anchor: Option<(NodeId, usize)>,
-    pub tagged: BTreeSet<NodeId>,
+    selection_anchor: Option<(NodeId, usize)>,
+    pub tagged_hosts: BTreeSet<NodeId>,
 }
 
 impl Listing {
     pub fn new(fetched_at: Timestamp, table: HostTable, sort: SortKey, view: View, filters: Vec<Filter>) -> Self {
         let mut listing = Self {
             table,
-            trends: Trends::new(),
+            trends: LoadTrendByHost::new(),
             fetched_at,
             sort,
             is_reversed: false,
@@ -96,30 +96,30 @@ impl Listing {
             search: String::new(),
             search_error: None,
             search_matches: Vec::new(),
-            by_name: Vec::new(),
-            matching: Vec::new(),
+            indices_by_name: Vec::new(),
+            matching_indices: Vec::new(),
             rows: Vec::new(),
             gpu_heading: String::new(),
             cursor: 0,
-            anchor: None,
-            tagged: BTreeSet::new(),
+            selection_anchor: None,
+            tagged_hosts: BTreeSet::new(),
         };
-        listing.sort_names();
+        listing.sort_indices_by_name();
         listing.rebuild();
         listing
     }
 
     /// Replaces the data, keeping the selection and tags.
-    pub fn update(&mut self, now: Timestamp, table: HostTable, trends: Trends) {
+    pub fn update(&mut self, now: Timestamp, table: HostTable, trends: LoadTrendByHost) {
         (self.table, self.trends, self.fetched_at) = (table, trends, now);
-        self.sort_names();
+        self.sort_indices_by_name();
         self.rebuild();
     }
 
     /// Sorts by `sort`, or reverses the order if that is the current key.
     pub fn sort_by(&mut self, sort: SortKey) {
         self.is_reversed = self.sort == sort && !self.is_reversed;
-        (self.sort, self.anchor) = (sort, None);
+        (self.sort, self.selection_anchor) = (sort, None);
         self.rebuild();
     }
 
@@ -145,7 +145,7 @@ impl Listing {
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(format!("no host has the label '{}' (known labels: {known})", label.escape_debug()));
         };
-        (self.group, self.anchor) = (Some((*key).to_owned()), None);
+        (self.group, self.selection_anchor) = (Some((*key).to_owned()), None);
         self.rebuild();
         Ok(())
     }
@@ -153,7 +153,7 @@ impl Listing {
     /// Groups by the next label, or by none after the last.
     pub fn next_group(&mut self) {
         let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
-        (self.group, self.anchor) = (next, None);
+        (self.group, self.selection_anchor) = (next, None);
         self.rebuild();
     }
 
@@ -173,8 +173,9 @@ impl Listing {
             Some(Row::Group { .. }) => row + 1,
             _ => row,
         };
-        self.anchor =
-            self.selected().map(|host| (host.id, self.rows_of(host.id).take_while(|row| *row < self.cursor).count()));
+        self.selection_anchor = self
+            .selected()
+            .map(|host| (host.id, self.row_indices_of_host(host.id).take_while(|row| *row < self.cursor).count()));
     }
 
     pub fn selected(&self) -> Option<&HostView> {
@@ -182,27 +183,30 @@ impl Listing {
     }
 
     /// The names of the tagged hosts, or of the selected host if none is tagged.
-    pub fn targets(&self) -> Vec<String> {
-        let tagged = self.table.hosts.iter().filter(|host| self.tagged.contains(&host.id));
-        tagged.chain(self.selected().filter(|_| self.tagged.is_empty())).map(|host| host.name.to_string()).collect()
+    pub fn target_host_names(&self) -> Vec<String> {
+        let tagged_hosts = self.table.hosts.iter().filter(|host| self.tagged_hosts.contains(&host.id));
+        tagged_hosts
+            .chain(self.selected().filter(|_| self.tagged_hosts.is_empty()))
+            .map(|host| host.name.to_string())
+            .collect()
     }
 
     /// The current age of a host's metrics in seconds.
-    pub fn age(&self, now: Timestamp, host: &HostView) -> u64 {
+    pub fn age_seconds(&self, now: Timestamp, host: &HostView) -> u64 {
         (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.fetched_at)).as_secs()
     }
 
-    fn rows_of(&self, id: NodeId) -> impl Iterator<Item = usize> {
+    fn row_indices_of_host(&self, id: NodeId) -> impl Iterator<Item = usize> {
         (0..self.rows.len()).filter(move |row| self.host(*row).is_some_and(|host| host.id == id))
     }
 
     /// Starts from the previous order, which a refresh rarely changes, so this usually takes one pass.
-    fn sort_names(&mut self) {
+    fn sort_indices_by_name(&mut self) {
         let hosts = &self.table.hosts;
-        if self.by_name.len() != hosts.len() {
-            self.by_name = (0..hosts.len()).collect();
+        if self.indices_by_name.len() != hosts.len() {
+            self.indices_by_name = (0..hosts.len()).collect();
         }
-        self.by_name.sort_by(|a, b| {
+        self.indices_by_name.sort_by(|a, b| {
             let (a, b) = (&hosts[*a], &hosts[*b]);
             natural_order(a.name.as_str(), b.name.as_str()).then(a.id.cmp(&b.id))
         });
@@ -211,7 +215,7 @@ impl Listing {
     fn rebuild(&mut self) {
         self.filter_and_sort();
         self.build_rows();
-        let row = self.anchor.and_then(|(id, offset)| self.rows_of(id).take(offset + 1).last());
+        let row = self.selection_anchor.and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
         self.select(row.unwrap_or(0));
     }
 
@@ -233,19 +237,20 @@ impl Listing {
             (search_matches[*index] || has_named_gpu(&hosts[*index]))
                 && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
         };
-        self.matching = self.by_name.iter().copied().filter(is_match).collect();
+        self.matching_indices = self.indices_by_name.iter().copied().filter(is_match).collect();
         self.search_matches = search_matches;
         // The sorts are stable, so names break ties.
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
-        self.matching.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
+        self.matching_indices.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
         if self.sort == SortKey::Best {
-            let ranking = rank(hosts, &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
+            let ranking = rank(hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
             let ranks: BTreeMap<NodeId, usize> =
                 ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
-            self.matching.sort_by_cached_key(|index| ranks.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
+            self.matching_indices
+                .sort_by_cached_key(|index| ranks.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
         }
         if self.is_reversed {
-            self.matching.reverse();
+            self.matching_indices.reverse();
         }
     }
 
@@ -264,14 +269,14 @@ impl Listing {
                 .find(|label| Some(label.key()) == self.group.as_deref())
                 .map(|label| label.value())
         };
-        let mut listed = self.matching.clone();
+        let mut listed = self.matching_indices.clone();
         listed.retain(|index| self.view == View::Hosts || !gpu_rows(index).is_empty());
         listed.sort_by(|a, b| match (group_value(a), group_value(b)) {
             (Some(a), Some(b)) => natural_order(a, b).then(a.cmp(b)),
             (a, b) => a.is_none().cmp(&b.is_none()),
         });
         // One table for all groups keeps the columns aligned.
-        let gpu_table = gpus::table(&listed.iter().flat_map(gpu_rows).collect::<Vec<_>>(), Style::Plain);
+        let gpu_table = gpus::table(&listed.iter().flat_map(gpu_rows).collect::<Vec<_>>(), ColourStyle::Plain);
         let mut lines = gpu_table.lines().map(str::to_owned);
         self.gpu_heading = lines.next().unwrap_or_default();
         self.rows.clear();
@@ -306,7 +311,7 @@ fn sort_value(sort: SortKey, host: &HostView) -> f64 {
         SortKey::Load => host.load1_hundredths.map(|load| f64::from(load) / f64::from(host.cores.unwrap_or(1).max(1))),
         SortKey::Memory => host.memory_available_mib.map(|free| -f64::from(free)),
         SortKey::Gpus => Gpus::from_host(host).and_then(|gpus| gpus.free_count()).map(|free| free as f64),
-        SortKey::Users => Presence::from_host(host).map(|presence| f64::from(presence.users)),
+        SortKey::Users => UserPresence::from_host(host).map(|presence| f64::from(presence.users)),
         SortKey::Age => Some(host.age_hundredths as f64),
     };
     value.unwrap_or(f64::NEG_INFINITY)

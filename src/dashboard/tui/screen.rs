@@ -8,18 +8,18 @@ use ratatui::style::{Modifier, Style};
 use super::listing::{Listing, SortKey, View};
 use super::pager::{Pager, scroll_delta, wrap};
 use super::table::{self, Theme};
-use crate::cli::render::fold::fold;
+use crate::cli::render::fold::fold_host_names;
 use crate::model::{HostName, Timestamp};
 use crate::scheduler::placement::Filter;
 
 /// At most one in this many hosts can be drained at once, which limits the damage of a mistake.
-const HOSTS_PER_DRAIN: usize = 5;
+const DRAINED_HOSTS_MAX: usize = 5;
 
 /// The totals and the column headings.
 const HEADER_LINES: u16 = 2;
 
 /// The keys, for the help screen and the manual.
-pub const KEYS: &[(&str, &str)] = &[
+pub const KEY_HELP: &[(&str, &str)] = &[
     ("Up, Down, j, k", "Select a row (also PgUp, PgDn, Home, End and the mouse)"),
     ("Enter", "Log in to the selected host"),
     ("s", "Show its details and history"),
@@ -103,7 +103,7 @@ impl Screen {
     }
 
     /// The host whose details are open.
-    pub fn detailed_host(&self) -> Option<&HostName> {
+    pub fn host_shown_in_details(&self) -> Option<&HostName> {
         if let Mode::Pager(_, name) = &self.mode { name.as_ref() } else { None }
     }
 
@@ -136,11 +136,11 @@ impl Screen {
             | (Mode::Filter, KeyCode::Enter)
             | (Mode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
             (Mode::Filter, _) => {
-                self.listing.set_search(apply_key(self.listing.search.clone(), code));
+                self.listing.set_search(edit_text_with_key(self.listing.search.clone(), code));
                 self.mode = Mode::Filter;
             }
-            (Mode::Write(names, file), _) => self.mode = Mode::Write(names, apply_key(file, code)),
-            (Mode::Drain(names, reason), _) => self.mode = Mode::Drain(names, apply_key(reason, code)),
+            (Mode::Write(names, file), _) => self.mode = Mode::Write(names, edit_text_with_key(file, code)),
+            (Mode::Drain(names, reason), _) => self.mode = Mode::Drain(names, edit_text_with_key(reason, code)),
             (Mode::Pager(mut pager, name), _) => {
                 pager.scroll(code);
                 self.mode = Mode::Pager(pager, name);
@@ -150,7 +150,8 @@ impl Screen {
     }
 
     fn handle_table_key(&mut self, key: KeyCode) -> Action {
-        let (selected, targets) = (self.listing.selected().map(|host| host.name.clone()), self.listing.targets());
+        let (selected, targets) =
+            (self.listing.selected().map(|host| host.name.clone()), self.listing.target_host_names());
         match key {
             KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = Mode::Filter,
             KeyCode::Tab | KeyCode::BackTab => self.listing.toggle_view(),
@@ -165,12 +166,12 @@ impl Screen {
             KeyCode::Char('g' | 'P') => self.listing.sort_by(SortKey::Gpus),
             KeyCode::Char('U') => self.listing.sort_by(SortKey::Users),
             KeyCode::Char('A') => self.listing.sort_by(SortKey::Age),
-            KeyCode::Char('<') => self.sort_by_adjacent(-1),
-            KeyCode::Char('>') => self.sort_by_adjacent(1),
+            KeyCode::Char('<') => self.sort_by_adjacent_column(-1),
+            KeyCode::Char('>') => self.sort_by_adjacent_column(1),
             KeyCode::Char(' ') => {
                 let id = self.listing.selected().map(|host| host.id);
-                if let Some(id) = id.filter(|id| !self.listing.tagged.remove(id)) {
-                    self.listing.tagged.insert(id);
+                if let Some(id) = id.filter(|id| !self.listing.tagged_hosts.remove(id)) {
+                    self.listing.tagged_hosts.insert(id);
                 }
                 self.scroll(KeyCode::Down);
             }
@@ -186,22 +187,22 @@ impl Screen {
                 self.status_message = "no host is selected".to_owned()
             }
             KeyCode::Char('w') => self.mode = Mode::Write(targets, "hosts".to_owned()),
-            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / HOSTS_PER_DRAIN).max(1) => {
+            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / DRAINED_HOSTS_MAX).max(1) => {
                 self.status_message = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
             }
             KeyCode::Char('d') => self.mode = Mode::Drain(targets, String::new()),
             KeyCode::Char('u') => self.mode = Mode::Undrain(targets),
             KeyCode::Char('?' | 'h') => {
-                let keys: String = KEYS.iter().map(|(key, action)| format!("{key:<16}{action}\n")).collect();
+                let keys: String = KEY_HELP.iter().map(|(key, action)| format!("{key:<16}{action}\n")).collect();
                 self.mode = Mode::Pager(Pager::new(keys + LEGEND), None);
             }
             KeyCode::Char('r') => return Action::Refresh,
             KeyCode::Char('q') | KeyCode::F(10) => return Action::Quit,
             KeyCode::Esc => {
-                if self.listing.search.is_empty() && self.listing.tagged.is_empty() {
+                if self.listing.search.is_empty() && self.listing.tagged_hosts.is_empty() {
                     self.listing.filters.clear();
                 }
-                self.listing.tagged.clear();
+                self.listing.tagged_hosts.clear();
                 self.listing.set_search(String::new());
             }
             _ => self.scroll(key),
@@ -218,7 +219,7 @@ impl Screen {
     }
 
     /// Sorts by the previous or next sortable column.
-    fn sort_by_adjacent(&mut self, step: isize) {
+    fn sort_by_adjacent_column(&mut self, step: isize) {
         let columns = table::columns(&self.listing, self.area.width.into());
         let keys: Vec<SortKey> = columns.iter().filter_map(|(column, _)| column.sort_key()).collect();
         let index =
@@ -267,7 +268,12 @@ impl Screen {
             let cursor = self.listing.cursor;
             self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
             self.first_row = self.first_row.min(self.listing.rows.len().saturating_sub(height));
-            draw_line(buffer, area.y, &table::totals(&self.listing, &self.listing.matching), Modifier::empty());
+            draw_line(
+                buffer,
+                area.y,
+                &table::format_totals(&self.listing, &self.listing.matching_indices),
+                Modifier::empty(),
+            );
             let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
             table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
             for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
@@ -281,7 +287,7 @@ impl Screen {
 
     /// The active filters and their error, or nothing if there are none.
     fn filter_lines(&self) -> String {
-        let Listing { filters, search, search_error, matching, table, .. } = &self.listing;
+        let Listing { filters, search, search_error, matching_indices: matching, table, .. } = &self.listing;
         let typed = if matches!(self.mode, Mode::Filter) { format!("{search}_") } else { search.clone() };
         let parts: Vec<&str> =
             filters.iter().map(Filter::text).chain([&*typed]).filter(|text| !text.is_empty()).collect();
@@ -292,13 +298,13 @@ impl Screen {
                 "Filter: {}  ({} of {})\n",
                 parts.join("; "),
                 matching.len(),
-                table::host_count(table.hosts.len())
+                table::format_host_count(table.hosts.len())
             ),
         }
     }
 
     fn prompt(&self) -> String {
-        let list = |names: &[String]| fold(names.iter().map(String::as_str));
+        let list = |names: &[String]| fold_host_names(names.iter().map(String::as_str));
         match &self.mode {
             Mode::Filter => "Type a name, label or expression (gpus_free > 0)  Enter keep  Esc clear".to_owned(),
             Mode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
@@ -315,7 +321,7 @@ impl Screen {
 }
 
 /// Applies `key` to a line of input.
-fn apply_key(mut text: String, key: KeyCode) -> String {
+fn edit_text_with_key(mut text: String, key: KeyCode) -> String {
     match key {
         KeyCode::Backspace => drop(text.pop()),
         KeyCode::Char(char) => text.push(char),

@@ -10,7 +10,7 @@ use super::listing::{Listing, Row, SortKey, View};
 use crate::cli::render::units;
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
-use crate::facts::{Gpus, Presence, Severity, drain_of};
+use crate::facts::{Gpus, Severity, UserPresence, drain_of};
 use crate::model::{HostState, HostView, Timestamp};
 
 /// The terminal's capabilities.
@@ -26,7 +26,7 @@ impl Theme {
         if self.colours { Style::new().fg(colour) } else { Style::new() }
     }
 
-    fn spark_char(self, percent: Option<u16>) -> char {
+    fn sparkline_char(self, percent: Option<u16>) -> char {
         let levels = if self.ascii {
             ['_', '.', ':', '-', '=', '+', '*', '#']
         } else {
@@ -99,7 +99,7 @@ pub(super) const NARROW_BAR_WIDTH: usize = 5;
 const MAIN_COLUMNS_WIDTH: usize = 72;
 
 /// The width from which sparklines and drain reasons are shown.
-pub(crate) const WIDE_LAYOUT_MIN: usize = 120;
+pub(crate) const WIDE_LAYOUT_WIDTH_MIN: usize = 120;
 
 /// Longer labels are cut off; the details show them in full.
 const LABELS_WIDTH_MAX: usize = 40;
@@ -109,7 +109,7 @@ const NAME_WIDTH_MAX: usize = 24;
 const NAME_WIDTH_MIN: usize = 8;
 
 /// The margin for the tag mark.
-const TAG_MARGIN: usize = 2;
+const TAG_MARKER_WIDTH: usize = 2;
 
 /// The columns that fit `width`, with their widths. Empty columns are omitted.
 pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
@@ -124,7 +124,7 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
         BAR_WIDTH
     };
     let has_gpus = hosts.iter().any(|host| Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));
-    let has_users = hosts.iter().any(|host| Presence::from_host(host).is_some_and(|presence| presence.users > 0));
+    let has_users = hosts.iter().any(|host| UserPresence::from_host(host).is_some_and(|presence| presence.users > 0));
     // Most important first.
     let candidates = [
         (Column::Name, longest_name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX), true),
@@ -134,17 +134,17 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
         (Column::Memory, bar + 5, true),
         (Column::Gpus, 9, has_gpus),
         (Column::Users, 5, has_users),
-        (Column::Trend, TREND_POINTS, width >= WIDE_LAYOUT_MIN && !listing.trends.is_empty()),
+        (Column::Trend, TREND_POINTS, width >= WIDE_LAYOUT_WIDTH_MIN && !listing.trends.is_empty()),
         (
             Column::DrainReason,
             reason.max(Column::DrainReason.heading().len()).min(width / 5),
-            width >= WIDE_LAYOUT_MIN && reason > 0,
+            width >= WIDE_LAYOUT_WIDTH_MIN && reason > 0,
         ),
         (Column::Pending, 7, true),
         (Column::Uptime, 13, true),
         (Column::Labels, labels.clamp(Column::Labels.heading().len(), LABELS_WIDTH_MAX), labels > 0),
     ];
-    let (mut remaining, mut shown) = (width.saturating_sub(TAG_MARGIN), Vec::new());
+    let (mut remaining, mut shown) = (width.saturating_sub(TAG_MARKER_WIDTH), Vec::new());
     for (column, width, is_enabled) in candidates {
         if is_enabled && (remaining > width || shown.is_empty()) {
             shown.push((column, width));
@@ -157,7 +157,7 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
 
 /// The column at position `x`.
 pub(crate) fn column_at(columns: &[(Column, usize)], x: usize) -> Option<Column> {
-    let mut end = TAG_MARGIN;
+    let mut end = TAG_MARKER_WIDTH;
     columns.iter().find_map(|(column, width)| {
         end += width + 1;
         (x < end).then_some(*column)
@@ -165,16 +165,16 @@ pub(crate) fn column_at(columns: &[(Column, usize)], x: usize) -> Option<Column>
 }
 
 /// `1 host` or `2 hosts`.
-pub(super) fn host_count(count: usize) -> String {
+pub(super) fn format_host_count(count: usize) -> String {
     format!("{count} host{}", if count == 1 { "" } else { "s" })
 }
 
 /// Counts the hosts at `indices` and sums the free resources of the available ones.
-pub(super) fn totals(listing: &Listing, indices: &[usize]) -> String {
+pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
     let hosts = indices.iter().map(|index| &listing.table.hosts[*index]);
-    let mut text = host_count(indices.len());
+    let mut text = format_host_count(indices.len());
     for state in ["down", "drained"] {
-        let count = hosts.clone().filter(|host| search::status(host) == state).count();
+        let count = hosts.clone().filter(|host| search::state_label(host) == state).count();
         if count > 0 {
             text += &format!(", {count} {state}");
         }
@@ -194,14 +194,14 @@ pub(super) fn totals(listing: &Listing, indices: &[usize]) -> String {
 /// Draws the headings, and below them the rows from `first_row` on.
 pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Rect, theme: Theme, buffer: &mut Buffer) {
     let (left, width, bold) =
-        (area.x + TAG_MARGIN as u16, usize::from(area.width), Style::new().add_modifier(Modifier::BOLD));
+        (area.x + TAG_MARKER_WIDTH as u16, usize::from(area.width), Style::new().add_modifier(Modifier::BOLD));
     let columns = columns(listing, width);
-    let gpu_bars = GpuBars::new(listing, width.saturating_sub(TAG_MARGIN));
+    let gpu_bars = GpuBars::new(listing, width.saturating_sub(TAG_MARKER_WIDTH));
     let draw_cells = |buffer: &mut Buffer, y: u16, cell: &dyn Fn(Column, usize) -> (String, Style)| {
         let mut x = left;
         for &(column, width) in &columns {
             let (text, style) = cell(column, width);
-            draw_text(buffer, x, y, &aligned(column, &text, width), width, style);
+            draw_text(buffer, x, y, &align_cell_text(column, &text, width), width, style);
             x += width as u16 + 1;
         }
     };
@@ -219,16 +219,21 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
     for (y, (index, row)) in (area.y + 1..area.bottom()).zip(listing.rows.iter().enumerate().skip(first_row)) {
         match row {
             Row::Group { title, hosts } => {
-                draw_text(buffer, area.x, y, &format!("{title}: {}", totals(listing, hosts)), width, bold)
+                draw_text(buffer, area.x, y, &format!("{title}: {}", format_totals(listing, hosts)), width, bold)
             }
             Row::Gpu { text, gpu, .. } => {
-                buffer.set_line(left, y, &gpu_bars.row(text, gpu, theme), area.width.saturating_sub(TAG_MARGIN as u16));
+                buffer.set_line(
+                    left,
+                    y,
+                    &gpu_bars.row(text, gpu, theme),
+                    area.width.saturating_sub(TAG_MARKER_WIDTH as u16),
+                );
             }
             Row::Host(host) => draw_cells(buffer, y, &|column, width| {
                 cell(column, &listing.table.hosts[*host], listing, now, width, theme)
             }),
         }
-        if listing.host(index).is_some_and(|host| listing.tagged.contains(&host.id)) {
+        if listing.host(index).is_some_and(|host| listing.tagged_hosts.contains(&host.id)) {
             draw_text(buffer, area.x, y, "*", 1, Style::new());
         }
         if index == listing.cursor {
@@ -243,7 +248,7 @@ pub(crate) fn snapshot(listing: &Listing, width: u16, theme: Theme) -> String {
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     draw(listing, listing.fetched_at, 0, buffer.area, theme, &mut buffer);
     let lines: String = (0..height).map(|y| line_to_text(&buffer, y, theme) + "\n").collect();
-    format!("{}\n{lines}", totals(listing, &listing.matching))
+    format!("{}\n{lines}", format_totals(listing, &listing.matching_indices))
 }
 
 /// One line of `buffer` as text, with ANSI colours if enabled.
@@ -278,7 +283,7 @@ pub(super) fn draw_text(buffer: &mut Buffer, x: u16, y: u16, text: &str, width: 
 }
 
 /// Aligns numbers to the right.
-fn aligned(column: Column, text: &str, width: usize) -> String {
+fn align_cell_text(column: Column, text: &str, width: usize) -> String {
     match column {
         Column::Gpus | Column::Users | Column::Age | Column::Pending | Column::Uptime => format!("{text:>width$}"),
         _ => format!("{text:width$}"),
@@ -300,10 +305,10 @@ fn cell(
         Column::State => state_cell(host, theme),
         Column::Trend => {
             let loads = listing.trends.get(host.name.as_str()).into_iter().flatten();
-            plain(loads.map(|load| theme.spark_char(*load)).collect())
+            plain(loads.map(|load| theme.sparkline_char(*load)).collect())
         }
         Column::DrainReason => plain(drain_reason(host)),
-        Column::Load if is_down => plain(format!("seen {} ago", format_short_duration(listing.age(now, host)))),
+        Column::Load if is_down => plain(format!("seen {} ago", format_short_duration(listing.age_seconds(now, host)))),
         Column::Memory | Column::Gpus | Column::Users | Column::Pending | Column::Uptime if is_down => {
             plain(String::new())
         }
@@ -324,7 +329,7 @@ fn cell(
         }
         Column::Gpus => match Gpus::from_host(host) {
             None => plain("?".to_owned()),
-            Some(gpus) if gpus.list.is_empty() && Gpus::failure(host).is_none() => plain(String::new()),
+            Some(gpus) if gpus.list.is_empty() && Gpus::failure_message(host).is_none() => plain(String::new()),
             Some(gpus) if gpus.trouble.is_some() || gpus.list.is_empty() => {
                 ("failed".to_owned(), theme.foreground(Color::Red))
             }
@@ -333,11 +338,11 @@ fn cell(
                 plain(format!("{free}/{}", gpus.list.len()))
             }
         },
-        Column::Users => plain(Presence::from_host(host).map_or("?".to_owned(), |presence| {
+        Column::Users => plain(UserPresence::from_host(host).map_or("?".to_owned(), |presence| {
             let console = if presence.console { "@" } else { "" };
             format!("{console}{}", presence.users)
         })),
-        Column::Age => plain(format_short_duration(listing.age(now, host))),
+        Column::Age => plain(format_short_duration(listing.age_seconds(now, host))),
         Column::Pending => plain(units::format_hundredths(host.pending_hundredths.into())),
         Column::Uptime => plain(host.uptime_seconds.map_or("?".to_owned(), units::format_duration)),
         Column::Labels => plain(labels(host)),

@@ -15,12 +15,12 @@ use crate::os::fs::text_file;
 use crate::os::net::addresses;
 
 /// The clients that are served, and the names under which they may address the server.
-pub(crate) struct Access {
+pub(crate) struct AccessPolicy {
     networks: NetworkList,
     names: Vec<String>,
 }
 
-impl Access {
+impl AccessPolicy {
     /// Accepts `extra_names` as well as the names of this host.
     pub fn new(networks: NetworkList, extra_names: &[String]) -> Self {
         // Containers may lack either file.
@@ -104,10 +104,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts_only_own_names() {
+    fn host_header_must_name_this_server() {
         let hosts = "10.0.0.1 node1.lab.example node1 # old.example\n10.0.0.2 node2.lab.example node2\n";
         let names = local_names("node1", hosts, "search cs.example\n");
-        let access = Access { networks: NetworkList::new(Vec::new()), names };
+        let access = AccessPolicy { networks: NetworkList::new(Vec::new()), names };
         for host in ["node1", "NODE1.lab.example.", "node1.cs.example", "node1.local", "127.0.0.1", "[::1]"] {
             assert!(access.is_local_name(host), "{host}");
         }
@@ -117,8 +117,9 @@ mod tests {
     }
 
     #[test]
-    fn allows_listed_networks_and_loopback() {
-        let access = Access { networks: NetworkList::new(vec!["192.0.2.0/25".parse().unwrap()]), names: Vec::new() };
+    fn clients_in_listed_networks_or_on_loopback_are_allowed() {
+        let access =
+            AccessPolicy { networks: NetworkList::new(vec!["192.0.2.0/25".parse().unwrap()]), names: Vec::new() };
         let allowed =
             ["192.0.2.7", "127.0.0.1", "192.0.2.200"].map(|client| access.allows(Some(client.parse().unwrap())));
         assert_eq!(allowed, [true, true, false]);

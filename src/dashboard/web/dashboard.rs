@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::assets;
 use super::seats::Room;
 use crate::cli::render::gpus::{self, GpuRow};
-use crate::cli::search::{self, status};
+use crate::cli::search::{self, state_label};
 use crate::client::HostTable;
-use crate::facts::{Presence, Problem, drain_of};
+use crate::facts::{Problem, UserPresence, drain_of};
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -76,12 +76,12 @@ pub(super) fn overview(
     let hosts = table.hosts.iter().enumerate().map(|(index, host)| {
         // The last metrics of a host that is down would look current.
         let is_up = host.state.is_available();
-        let presence = Presence::from_host(host).filter(|_| show_users && is_up);
+        let presence = UserPresence::from_host(host).filter(|_| show_users && is_up);
         let bytes = |mib: u32| u64::from(mib) << 20;
         let problems = Problem::list(host);
         HostSummary {
             name: host.name.as_str(),
-            status: status(host),
+            status: state_label(host),
             state: host.state.as_str(),
             matches: search_matches.as_ref().map_or(true, |search_matches| search_matches[index]),
             rank: ranks.get(&host.id).copied(),

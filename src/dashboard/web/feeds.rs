@@ -15,7 +15,7 @@ const EXPORTER_PORT: u16 = 9100;
 const STATES: [&str; 5] = ["fresh", "late", "suspect", "left", "dead"];
 
 /// False if this host may be on the small side of a partition. Hosts that shut down cleanly are no sign of one.
-fn is_trustworthy(table: &HostTable) -> bool {
+fn is_in_majority_partition(table: &HostTable) -> bool {
     let alive = table.hosts.iter().filter(|host| host.state.is_available()).count();
     let expected = table.hosts.iter().filter(|host| host.state != HostState::Left).count();
     !table.isolated && alive * 2 >= expected
@@ -23,7 +23,7 @@ fn is_trustworthy(table: &HostTable) -> bool {
 
 /// The target list for `http_sd`. After an error, Prometheus keeps its previous list.
 pub(super) fn service_discovery(table: &HostTable, port: Option<&str>, state: Option<&str>) -> Reply {
-    if !is_trustworthy(table) {
+    if !is_in_majority_partition(table) {
         return Reply::unavailable("fewer than half of the known hosts are reachable");
     }
     let Ok(port) = port.map_or(Ok(EXPORTER_PORT), str::parse) else {
@@ -49,10 +49,10 @@ pub(super) fn service_discovery(table: &HostTable, port: Option<&str>, state: Op
 /// The agent check reply for `name`. Without a reply, HAProxy keeps the server's previous state.
 ///
 /// A drain is sent as weight 0. Undoing `drain` would need `ready`, which also cancels an operator's maintenance.
-pub(super) fn agent_check(table: &HostTable, name: &str) -> Option<String> {
+pub(super) fn haproxy_agent_reply(table: &HostTable, name: &str) -> Option<String> {
     // A host that changed its address is listed twice for a while.
     let matching_hosts = hosts_named(&table.hosts, name).into_iter();
-    let host = matching_hosts.min_by_key(|host| host.age_hundredths).filter(|_| is_trustworthy(table))?;
+    let host = matching_hosts.min_by_key(|host| host.age_hundredths).filter(|_| is_in_majority_partition(table))?;
     if !host.state.is_available() {
         return Some(format!("down #{}\n", host.state.as_str()));
     }

@@ -10,19 +10,19 @@ use super::http::{Reply, TEXT_CONTENT_TYPE, accepts};
 use super::seats::Room;
 use super::source::{DataSource, Snapshot};
 use super::{assets, dashboard, feeds};
-use crate::cli::render::names::Naming;
-use crate::cli::render::{self, Style};
+use crate::cli::render::names::HostNamingMode;
+use crate::cli::render::{self, ColourStyle};
 use crate::client::HostTable;
-use crate::facts::{FIELDS, Field, Presence};
+use crate::facts::{FIELDS, Field, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{boolean, excerpt};
 use crate::model::{HistoryQuery, HistoryReply, HostView};
-use crate::scheduler::placement::{Criteria, Policy, hosts_named, rank};
+use crate::scheduler::placement::{Policy, SelectionCriteria, hosts_named, rank};
 
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
 const API_PARAMETERS: [&str; 3] = ["all", "port", "state"];
 
-const PATHS: &str = "/, /api/v1/hosts, /api/v1/hosts/NAME, /api/v1/hosts/NAME/history, /api/v1/gpus, /api/v1/events, /metrics, /sd, /healthz";
+const KNOWN_PATHS_TEXT: &str = "/, /api/v1/hosts, /api/v1/hosts/NAME, /api/v1/hosts/NAME/history, /api/v1/gpus, /api/v1/events, /metrics, /sd, /healthz";
 
 /// Decoded query parameters.
 struct Query(Vec<(String, String)>);
@@ -34,14 +34,14 @@ impl Query {
 }
 
 /// Everything that is served.
-pub(crate) struct Site {
+pub(crate) struct WebApp {
     pub source: DataSource,
     /// Whether user counts, user names and console use are published.
     pub show_users: bool,
     pub rooms: Vec<Room>,
 }
 
-impl Site {
+impl WebApp {
     pub(super) fn reply(&mut self, request: &Parts) -> Reply {
         let path = percent_decode_str(request.uri.path()).decode_utf8_lossy();
         let path: Vec<&str> = path.split('/').skip(1).collect();
@@ -51,20 +51,20 @@ impl Site {
             [""] => Ok(self.page()),
             ["assets", name] => Ok(assets::file(name).unwrap_or_else(not_found)),
             ["data", name] => self.dashboard_data(name, &query),
-            _ => self.api(&path, &query, request),
+            _ => self.api_reply(&path, &query, request),
         };
         reply.unwrap_or_else(Reply::unavailable)
     }
 
-    pub(super) fn agent_reply(&mut self, name: &str) -> Option<String> {
-        feeds::agent_check(&self.source.snapshot().ok()?.table, name)
+    pub(super) fn agent_check_reply(&mut self, name: &str) -> Option<String> {
+        feeds::haproxy_agent_reply(&self.source.snapshot().ok()?.table, name)
     }
 
     fn page(&mut self) -> Reply {
         let text = self.source.snapshot().map(|snapshot| {
-            let mut columns = render::table::columns(&[], Naming::Names, &snapshot.table.hosts);
+            let mut columns = render::table::columns(&[], HostNamingMode::Names, &snapshot.table.hosts);
             columns.retain(|field| self.is_field_visible(field.name));
-            render::table::hosts(&ranked_hosts(&snapshot.table, true), &columns, Style::Plain)
+            render::table::hosts(&ranked_hosts(&snapshot.table, true), &columns, ColourStyle::Plain)
         });
         assets::page(&text.unwrap_or_else(|error| error))
     }
@@ -94,7 +94,7 @@ impl Site {
         Ok(json!({ "fields": fields, "history": self.host_history(name, &snapshot.table) }))
     }
 
-    fn api(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {
+    fn api_reply(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {
         let snapshot = self.source.snapshot()?;
         let table = &snapshot.table;
         let unknown = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
@@ -135,7 +135,7 @@ impl Site {
     }
 
     fn is_field_visible(&self, field: &str) -> bool {
-        self.show_users || !Presence::FIELDS.contains(&field)
+        self.show_users || !UserPresence::FIELDS.contains(&field)
     }
 
     fn hosts(&self, table: &HostTable, hosts: &[&HostView]) -> Reply {
@@ -177,12 +177,12 @@ impl Site {
 }
 
 fn not_found() -> Reply {
-    Reply::error(StatusCode::NOT_FOUND, &format!("not found; the paths are {PATHS}"))
+    Reply::error(StatusCode::NOT_FOUND, &format!("not found; the paths are {KNOWN_PATHS_TEXT}"))
 }
 
 /// The eligible hosts in rank order, followed by the others if `include_all`.
 fn ranked_hosts(table: &HostTable, include_all: bool) -> Vec<&HostView> {
-    let ranking = rank(&table.hosts, &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
+    let ranking = rank(&table.hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
     let eligible = ranking.eligible.iter().map(|ranked| ranked.host);
     let excluded = ranking.excluded.iter().filter(|_| include_all).map(|(host, _)| *host);
     eligible.chain(excluded).collect()

@@ -74,7 +74,7 @@ fn parse_row(line: &str, seats_left: usize) -> Result<Vec<Option<String>>, Strin
 }
 
 /// The names in the plan that match no host. Case is ignored, and the domain may be omitted.
-pub(crate) fn unknown_names<'a>(rooms: &'a [Room], hosts: &[HostView]) -> Vec<&'a str> {
+pub(crate) fn unknown_host_names<'a>(rooms: &'a [Room], hosts: &[HostView]) -> Vec<&'a str> {
     let known = || hosts.iter().flat_map(|host| [host.name.as_str(), host.name.short()]);
     let names = rooms.iter().flat_map(|room| &room.rows).flatten().flatten().map(String::as_str);
     names.filter(|name| !known().any(|known| known.eq_ignore_ascii_case(name))).collect()
@@ -87,7 +87,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn spreadsheets_and_ranges_give_the_same_plan() {
+    fn csv_cells_and_host_ranges_give_the_same_seating_plan() {
         let expected = json!([{ "name": "B12, east", "rows": [[null, "n1", "n3", null, "n4"]] }]);
         for text in [
             "# B12, east\n- n1 n3 - n4",
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_line() {
+    fn seating_plan_errors_include_the_line_number() {
         assert!(parse("# B12\n\nn[1-").unwrap_err().starts_with("line 3: "));
         assert_eq!(parse(&"n[1-9999]\n".repeat(9)).unwrap_err(), "line 5: the plan has more than 40000 places");
     }

@@ -20,9 +20,9 @@ use tokio::sync::Mutex;
 use tokio::task::{self, JoinError, JoinHandle};
 use tokio::{runtime, time};
 
-use super::access::Access;
+use super::access::AccessPolicy;
 use super::listener::Listener;
-use super::routes::Site;
+use super::routes::WebApp;
 
 /// At this many open connections, a new one replaces the oldest.
 const CONNECTIONS_MAX: usize = 1_200;
@@ -32,17 +32,22 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Limits on a request's head. Browsers send about 20 headers in 2 kB, plus the cookies of every site on this host
 /// and its domain, at up to 4 KiB each.
-const HEAD_BYTES_MAX: usize = 32 << 10;
+const REQUEST_HEAD_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 64;
 
 /// An agent check sends one host name and a newline.
-const AGENT_BYTES_MAX: u64 = 256;
+const AGENT_REQUEST_BYTES_MAX: u64 = 256;
 
 /// Prevents a busy loop when `accept` keeps failing.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Serves HTTP, and HAProxy agent checks if `agent` is given, until the process ends.
-pub(crate) fn run(http: Listener, agent: Option<Listener>, access: Access, site: Site) -> io::Result<Infallible> {
+pub(crate) fn run(
+    http: Listener,
+    agent: Option<Listener>,
+    access: AccessPolicy,
+    site: WebApp,
+) -> io::Result<Infallible> {
     let server = Arc::new(Server { access, site: Arc::new(Mutex::new(site)), connections: Mutex::default() });
     runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?.block_on(async {
         if let Some(agent) = agent {
@@ -93,8 +98,8 @@ impl Acceptor {
 }
 
 struct Server {
-    access: Access,
-    site: Arc<Mutex<Site>>,
+    access: AccessPolicy,
+    site: Arc<Mutex<WebApp>>,
     /// Oldest first.
     connections: Mutex<VecDeque<JoinHandle<()>>>,
 }
@@ -128,7 +133,7 @@ impl Server {
     async fn serve(self: Arc<Self>, connection: Connection, protocol: Protocol) {
         let _ = match protocol {
             Protocol::Http => time::timeout(CONNECTION_TIMEOUT, self.serve_http(connection)).await,
-            Protocol::Agent => time::timeout(CONNECTION_TIMEOUT, self.serve_agent(connection)).await,
+            Protocol::Agent => time::timeout(CONNECTION_TIMEOUT, self.serve_agent_check(connection)).await,
         };
     }
 
@@ -138,31 +143,33 @@ impl Server {
             let (server, request) = (Arc::clone(&self), request.into_parts().0);
             async move {
                 match server.access.check(&request, client) {
-                    Ok(()) => server.with_site(move |site| site.reply(&request).into_response(&request.headers)).await,
+                    Ok(()) => {
+                        server.with_web_app(move |site| site.reply(&request).into_response(&request.headers)).await
+                    }
                     Err(refusal) => Ok(refusal.into_response(&request.headers)),
                 }
             }
         });
         let mut builder = http1::Builder::new();
         builder.keep_alive(false).half_close(true).title_case_headers(true);
-        builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
+        builder.max_buf_size(REQUEST_HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
         builder.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
     }
 
-    async fn serve_agent(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
+    async fn serve_agent_check(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
         if !self.access.allows(connection.client) {
             return Ok(());
         }
         let mut line = String::new();
-        BufReader::new((&mut connection.stream).take(AGENT_BYTES_MAX)).read_line(&mut line).await?;
-        let reply = self.with_site(move |site| site.agent_reply(line.strip_suffix('\n')?.trim())).await?;
+        BufReader::new((&mut connection.stream).take(AGENT_REQUEST_BYTES_MAX)).read_line(&mut line).await?;
+        let reply = self.with_web_app(move |site| site.agent_check_reply(line.strip_suffix('\n')?.trim())).await?;
         connection.stream.write_all(reply.unwrap_or_default().as_bytes()).await
     }
 
     /// Runs `work` on the blocking thread. The lock is taken first, so a connection that times out leaves no work queued.
-    async fn with_site<T: Send + 'static>(
+    async fn with_web_app<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Site) -> T + Send + 'static,
+        work: impl FnOnce(&mut WebApp) -> T + Send + 'static,
     ) -> Result<T, JoinError> {
         let mut site = Arc::clone(&self.site).lock_owned().await;
         task::spawn_blocking(move || work(&mut site)).await

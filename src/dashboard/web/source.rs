@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::cli::down_hosts;
 use crate::cli::host_query::HostQuery;
-use crate::cli::trends::{TrendCache, Trends};
+use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::client::HostTable;
 use crate::model::{DaemonStatus, HistoryQuery, HistoryReply, HostView};
 
@@ -58,10 +58,10 @@ impl DataSource {
     /// The table, plus the down hosts that only the history still knows.
     pub(super) fn full_table(&mut self) -> Result<HostTable, String> {
         let mut table = self.snapshot()?.table.clone();
-        let down = self
-            .down_hosts_cache
-            .get(HISTORY_AGE_MAX, || down_hosts::fetch(&self.query.settings, &self.query.daemon).unwrap_or_default());
-        down_hosts::merge(&mut table, down);
+        let down = self.down_hosts_cache.get(HISTORY_AGE_MAX, || {
+            down_hosts::fetch_expired_hosts(&self.query.settings, &self.query.daemon).unwrap_or_default()
+        });
+        down_hosts::merge_expired_hosts(&mut table, down);
         Ok(table)
     }
 
@@ -69,7 +69,7 @@ impl DataSource {
         self.query.fetch_history(query).map_err(|failure| failure.message)
     }
 
-    pub(super) fn trends(&mut self) -> Result<Trends, String> {
+    pub(super) fn trends(&mut self) -> Result<LoadTrendByHost, String> {
         self.trends.fetch(&self.query).map_err(|failure| failure.message)
     }
 }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{GPUS_MAX, Gpu, GpuUnusable, pack, unpack};
+use super::{GPUS_MAX, Gpu, GpuUnusableReason, pack_entries, unpack_entry};
 use crate::model::OptionalFacts;
 
-pub(super) const STATUS: u32 = 29;
-pub(super) const TEMPERATURES: u32 = 32;
-pub(super) const DURATIONS: u32 = 33;
-pub(super) const USERS: u32 = 34;
+pub(super) const STATUS_FACT_NUMBER: u32 = 29;
+pub(super) const TEMPERATURES_FACT_NUMBER: u32 = 32;
+pub(super) const DURATIONS_FACT_NUMBER: u32 = 33;
+pub(super) const USERS_FACT_NUMBER: u32 = 34;
 
 /// The bits of a status byte.
-const UNUSABLE: u8 = 0x0f;
-const RESERVED: u8 = 0x10;
+const UNUSABLE_REASON_MASK: u8 = 0x0f;
+const RESERVED_BIT: u8 = 0x10;
 
 const NO_TEMPERATURE: u8 = u8::MAX;
 
@@ -30,51 +30,52 @@ const USERS_BYTES_MAX: usize = 96;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Status {
     pub reserved: bool,
-    pub unusable: Option<GpuUnusable>,
+    pub unusable: Option<GpuUnusableReason>,
 }
 
 /// The status of every possible slot.
 pub(super) fn statuses(report: &OptionalFacts) -> impl Iterator<Item = Status> {
-    let entries = report.get(STATUS).and_then(|bytes| bytes.get(1..)).unwrap_or_default();
+    let entries = report.get(STATUS_FACT_NUMBER).and_then(|bytes| bytes.get(1..)).unwrap_or_default();
     (0..GPUS_MAX).map(move |slot| {
-        let [byte] = unpack(entries, slot).unwrap_or([0]);
-        let unusable = GpuUnusable::ALL.into_iter().find(|reason| *reason as u8 == byte & UNUSABLE);
-        Status { reserved: byte & RESERVED != 0, unusable }
+        let [byte] = unpack_entry(entries, slot).unwrap_or([0]);
+        let unusable = GpuUnusableReason::ALL.into_iter().find(|reason| *reason as u8 == byte & UNUSABLE_REASON_MASK);
+        Status { reserved: byte & RESERVED_BIT != 0, unusable }
     })
 }
 
-pub(super) fn apply(report: &OptionalFacts, gpus: &mut [Gpu]) {
-    let [temperatures, durations, users] =
-        [TEMPERATURES, DURATIONS, USERS].map(|number| report.get(number).unwrap_or_default());
+pub(super) fn read_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu]) {
+    let [temperatures, durations, users] = [TEMPERATURES_FACT_NUMBER, DURATIONS_FACT_NUMBER, USERS_FACT_NUMBER]
+        .map(|number| report.get(number).unwrap_or_default());
     let users = read_users(users).unwrap_or_default();
     for (gpu, status) in gpus.iter_mut().zip(statuses(report)) {
         let slot = gpu.slot;
         (gpu.reserved, gpu.unusable) = (status.reserved, status.unusable);
-        gpu.temperature_celsius = unpack(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
-        gpu.state_seconds = unpack(durations, slot).map(read_duration);
+        gpu.temperature_celsius =
+            unpack_entry(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
+        gpu.state_seconds = unpack_entry(durations, slot).map(read_duration);
         let gpu_users = users.iter().filter(|(mask, _)| mask & (1 << slot) != 0);
         gpu.user_names = gpu_users.map(|(_, name)| (*name).to_owned()).collect();
     }
 }
 
 pub(super) fn write_status(gpus: &[Gpu], waiting: usize, report: &mut OptionalFacts) {
-    let status = |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * RESERVED)];
+    let status = |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * RESERVED_BIT)];
     let mut bytes = vec![u8::try_from(waiting).unwrap_or(u8::MAX)];
-    bytes.extend(pack(gpus.iter().map(status)));
+    bytes.extend(pack_entries(gpus.iter().map(status)));
     if bytes.iter().any(|byte| *byte != 0) {
-        report.put(STATUS, &bytes);
+        report.put(STATUS_FACT_NUMBER, &bytes);
     }
 }
 
 pub(super) fn write_temperatures(gpus: &[Gpu], report: &mut OptionalFacts) {
-    let bytes = pack(gpus.iter().map(|gpu| [gpu.temperature_celsius.unwrap_or(NO_TEMPERATURE)]));
+    let bytes = pack_entries(gpus.iter().map(|gpu| [gpu.temperature_celsius.unwrap_or(NO_TEMPERATURE)]));
     if bytes != [NO_TEMPERATURE] {
-        report.put(TEMPERATURES, &bytes);
+        report.put(TEMPERATURES_FACT_NUMBER, &bytes);
     }
 }
 
 pub(super) fn write_durations(seconds: impl Iterator<Item = u64>, report: &mut OptionalFacts) {
-    report.put(DURATIONS, &pack(seconds.map(write_duration)));
+    report.put(DURATIONS_FACT_NUMBER, &pack_entries(seconds.map(write_duration)));
 }
 
 fn write_duration(seconds: u64) -> [u8; 2] {
@@ -107,7 +108,7 @@ pub(super) fn write_users(gpus: &[Gpu], max_len: usize, report: &mut OptionalFac
         }
     }
     if !bytes.is_empty() {
-        report.put(USERS, &bytes);
+        report.put(USERS_FACT_NUMBER, &bytes);
     }
 }
 

@@ -46,7 +46,7 @@ pub struct Gpu {
     /// The core temperature.
     pub temperature_celsius: Option<u8>,
     /// Why it cannot run jobs.
-    pub unusable: Option<GpuUnusable>,
+    pub unusable: Option<GpuUnusableReason>,
     /// The number that `nvidia-smi` gives the physical card.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub driver_index: Option<u8>,
@@ -67,7 +67,7 @@ pub struct Gpu {
 impl Gpu {
     /// Marks it as unable to run jobs, in a way that older versions read as taken.
     #[must_use]
-    pub fn into_unusable(self, reason: GpuUnusable) -> Self {
+    pub fn into_unusable(self, reason: GpuUnusableReason) -> Self {
         Self { unusable: Some(reason), free: Some(false), closed: true, ..self }
     }
 
@@ -75,7 +75,7 @@ impl Gpu {
     #[must_use]
     pub fn state(&self) -> GpuState {
         match (self.unusable, self.reserved, self.free) {
-            (Some(GpuUnusable::Failed), ..) => GpuState::Failed,
+            (Some(GpuUnusableReason::Failed), ..) => GpuState::Failed,
             (Some(_), ..) => GpuState::Unavailable,
             (None, true, _) => GpuState::Reserved,
             (None, false, Some(true)) => GpuState::Free,
@@ -138,7 +138,7 @@ impl GpuVendor {
 /// Why a GPU cannot run jobs. The values are wire codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum GpuUnusable {
+pub enum GpuUnusableReason {
     /// The driver returns errors for it, no longer lists it, or reports that it needs a reset or replacement.
     Failed = 1,
     /// MIG mode is enabled, but no instance has been created.
@@ -149,7 +149,7 @@ pub enum GpuUnusable {
     Integrated = 4,
 }
 
-impl GpuUnusable {
+impl GpuUnusableReason {
     pub(super) const ALL: [Self; 4] = [Self::Failed, Self::NoMigInstances, Self::ComputeDisabled, Self::Integrated];
 
     /// A short description.
@@ -164,7 +164,7 @@ impl GpuUnusable {
     }
 
     /// Whether the GPU is still included in the `gpus` field.
-    pub(super) fn is_counted(self) -> bool {
+    pub(super) fn counts_toward_gpu_total(self) -> bool {
         match self {
             Self::Failed | Self::Integrated => false,
             Self::NoMigInstances | Self::ComputeDisabled => true,

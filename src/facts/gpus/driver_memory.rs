@@ -1,6 +1,6 @@
 //! Fact 35: the memory that the driver keeps for itself, one byte per slot. Fact 19 counts it as not free.
 
-use super::{Gpu, pack, unpack};
+use super::{Gpu, pack_entries, unpack_entry};
 use crate::model::OptionalFacts;
 
 pub(super) const NUMBER: u32 = 35;
@@ -10,7 +10,7 @@ const STEP_BYTES: u64 = 8 << 20;
 
 pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
     let steps = |gpu: &Gpu| [u8::try_from(gpu.memory_driver_bytes.unwrap_or(0) / STEP_BYTES).unwrap_or(u8::MAX)];
-    let bytes = pack(gpus.iter().map(steps));
+    let bytes = pack_entries(gpus.iter().map(steps));
     if bytes != [0] {
         metadata.put(NUMBER, &bytes);
     }
@@ -19,7 +19,7 @@ pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
 pub(super) fn apply(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
     let entries = metadata.get(NUMBER).unwrap_or_default();
     for (slot, gpu) in gpus.iter_mut().enumerate() {
-        let bytes = unpack(entries, slot).map(|[steps]| u64::from(steps) * STEP_BYTES);
+        let bytes = unpack_entry(entries, slot).map(|[steps]| u64::from(steps) * STEP_BYTES);
         gpu.memory_driver_bytes = bytes.filter(|bytes| *bytes > 0);
     }
 }

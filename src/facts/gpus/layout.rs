@@ -6,11 +6,11 @@
 use super::{GPUS_MAX, Gpu, GpuVendor};
 use crate::model::OptionalFacts;
 
-pub(super) const NUMBER: u32 = 30;
+pub(super) const FACT_NUMBER: u32 = 30;
 
-const VENDOR: u8 = 0x0f;
-const MIG: u8 = 0x10;
-const UNIFIED_MEMORY: u8 = 0x20;
+const VENDOR_MASK: u8 = 0x0f;
+const MIG_BIT: u8 = 0x10;
+const UNIFIED_MEMORY_BIT: u8 = 0x20;
 const MPS: u8 = 0x40;
 const NO_INDEX: u8 = u8::MAX;
 
@@ -18,45 +18,45 @@ pub(super) fn write(gpus: &[Gpu], omitted: usize, metadata: &mut OptionalFacts) 
     let mut runs: Vec<[u8; 3]> = Vec::new();
     for gpu in gpus {
         let flags = gpu.vendor as u8
-            | (u8::from(gpu.mig) * MIG)
-            | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY)
+            | (u8::from(gpu.mig) * MIG_BIT)
+            | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY_BIT)
             | (u8::from(gpu.mps) * MPS);
         let index = gpu.driver_index.unwrap_or(NO_INDEX);
         match runs.last_mut() {
-            Some([len, run_flags, first]) if *run_flags == flags && nth_index(flags, *first, *len) == index => {
+            Some([len, run_flags, first]) if *run_flags == flags && nth_driver_index(flags, *first, *len) == index => {
                 *len += 1
             }
             _ => runs.push([1, flags, index]),
         }
     }
-    metadata.put(NUMBER, &[&[u8::try_from(omitted).unwrap_or(u8::MAX)], runs.as_flattened()].concat());
+    metadata.put(FACT_NUMBER, &[&[u8::try_from(omitted).unwrap_or(u8::MAX)], runs.as_flattened()].concat());
 }
 
-fn nth_index(flags: u8, first: u8, nth: u8) -> u8 {
-    if flags & MIG == 0 { first.saturating_add(nth) } else { first }
+fn nth_driver_index(flags: u8, first: u8, nth: u8) -> u8 {
+    if flags & MIG_BIT == 0 { first.saturating_add(nth) } else { first }
 }
 
 /// The flags and driver index of each slot.
 fn slots(bytes: &[u8]) -> impl Iterator<Item = (u8, u8)> {
     let (runs, _) = bytes.get(1..).unwrap_or_default().as_chunks::<3>();
-    runs.iter().flat_map(|&[len, flags, first]| (0..len).map(move |nth| (flags, nth_index(flags, first, nth))))
+    runs.iter().flat_map(|&[len, flags, first]| (0..len).map(move |nth| (flags, nth_driver_index(flags, first, nth))))
 }
 
 pub(super) fn is_valid(bytes: &[u8]) -> bool {
     bytes.len() % 3 == 1 && slots(bytes).nth(GPUS_MAX).is_none()
 }
 
-pub(super) fn apply(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
-    for (gpu, (flags, index)) in gpus.iter_mut().zip(slots(metadata.get(NUMBER).unwrap_or_default())) {
-        gpu.vendor = GpuVendor::ALL.get(usize::from(flags & VENDOR)).copied().unwrap_or(gpu.vendor);
-        gpu.mig = flags & MIG != 0;
+pub(super) fn read_into_gpus(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
+    for (gpu, (flags, index)) in gpus.iter_mut().zip(slots(metadata.get(FACT_NUMBER).unwrap_or_default())) {
+        gpu.vendor = GpuVendor::ALL.get(usize::from(flags & VENDOR_MASK)).copied().unwrap_or(gpu.vendor);
+        gpu.mig = flags & MIG_BIT != 0;
         gpu.mps = flags & MPS != 0;
-        gpu.unified_memory = flags & UNIFIED_MEMORY != 0;
+        gpu.unified_memory = flags & UNIFIED_MEMORY_BIT != 0;
         gpu.driver_index = (index != NO_INDEX).then_some(index);
     }
 }
 
 /// The number of GPUs beyond [`GPUS_MAX`].
 pub(super) fn omitted(metadata: &OptionalFacts) -> u8 {
-    metadata.get(NUMBER).and_then(|bytes| bytes.first().copied()).unwrap_or(0)
+    metadata.get(FACT_NUMBER).and_then(|bytes| bytes.first().copied()).unwrap_or(0)
 }

@@ -18,31 +18,31 @@ mod usage;
 use serde::{Deserialize, Serialize};
 
 use super::body::HostFacts;
-use super::fact::{Fact, Kind};
+use super::fact::{Fact, FactKind};
 use super::fields::{Field, Section, Unit, Value, number};
 use super::flags::HostFlags;
 use crate::model::{HostView, OptionalFacts};
-pub use device::{Gpu, GpuState, GpuUnusable, GpuVendor};
+pub use device::{Gpu, GpuState, GpuUnusableReason, GpuVendor};
 pub use publisher::{GpuPublisher, GpuReservation};
 pub use request::{GpuRequest, GpuRequestError, gpu_inventory};
 
 /// The number of slots per host. Reservation masks and older versions allow no more.
 pub const GPUS_MAX: usize = 16;
 
-pub(super) const USAGE: Fact = Fact::optional(
-    usage::NUMBER,
-    Kind::Report,
+pub(super) const USAGE_FACT: Fact = Fact::optional(
+    usage::FACT_NUMBER,
+    FactKind::Report,
     &[
         Field::new(
             "gpus",
             "GPU COUNT",
             "number of GPUs and MIG instances, excluding failed ones",
             Unit::Count,
-            |host| number(counts(host).map(|(count, _)| count)),
+            |host| number(total_and_free_counts(host).map(|(count, _)| count)),
         )
         .may_be_unknown(),
         Field::new("gpus_free", "FREE GPUS", "number of GPUs that are idle and not reserved", Unit::Count, |host| {
-            number(counts(host).and_then(|(_, free)| free))
+            number(total_and_free_counts(host).and_then(|(_, free)| free))
         })
         .may_be_unknown(),
         Field::new("gpu_memory_free_bytes", "GPU MEM FREE", "most free memory on any one GPU", Unit::Bytes, |host| {
@@ -60,7 +60,7 @@ pub(super) const USAGE: Fact = Fact::optional(
             Unit::Text,
             |host| Value::Text(Gpus::problems(host).join("; ")),
         )
-        .shown_in(Section::Health, "GPU problem"),
+        .with_detail_row(Section::Health, "GPU problem"),
         Field::new("gpu_list", "GPUS", "details of each GPU; shown as free/total in tables", Unit::Devices, |host| {
             Value::Devices(Gpus::from_host(host).unwrap_or_default().list)
         })
@@ -70,50 +70,63 @@ pub(super) const USAGE: Fact = Fact::optional(
     |published, current| Gpus::slot_masks(published).1 != Gpus::slot_masks(current).1,
 );
 
-pub(super) const MODELS: Fact = metadata_fact::<{ models::SHORT }>(|bytes| models::read_short(bytes).is_some());
-pub(super) const LAYOUT: Fact = metadata_fact::<{ layout::NUMBER }>(layout::is_valid);
-pub(super) const EXACT_MODELS: Fact = metadata_fact::<{ models::EXACT }>(|bytes| models::read_exact(bytes).is_some());
+pub(super) const SHORT_MODELS_FACT: Fact =
+    metadata_fact::<{ models::SHORT_NAMES_FACT_NUMBER }>(|bytes| models::read_short_names(bytes).is_some());
+pub(super) const LAYOUT_FACT: Fact = metadata_fact::<{ layout::FACT_NUMBER }>(layout::is_valid);
+pub(super) const EXACT_MODELS_FACT: Fact =
+    metadata_fact::<{ models::EXACT_NAMES_FACT_NUMBER }>(|bytes| models::read_exact_names(bytes).is_some());
 pub(super) const DRIVER_MEMORY: Fact = metadata_fact::<{ driver_memory::NUMBER }>(|bytes| bytes.len() <= GPUS_MAX);
 
-pub(super) const STATUS: Fact = Fact::optional(
-    details::STATUS,
-    Kind::Report,
+pub(super) const STATUS_FACT: Fact = Fact::optional(
+    details::STATUS_FACT_NUMBER,
+    FactKind::Report,
     &[],
     |bytes| (2..=1 + GPUS_MAX).contains(&bytes.len()),
     // The queue length can wait for the next regular report.
     |published, current| !details::statuses(&published.report_facts).eq(details::statuses(&current.report_facts)),
 );
 
-pub(super) const TEMPERATURES: Fact = display_only_fact(details::TEMPERATURES, |bytes| bytes.len() <= GPUS_MAX);
-pub(super) const DURATIONS: Fact =
-    display_only_fact(details::DURATIONS, |bytes| bytes.len() <= 2 * GPUS_MAX && bytes.len().is_multiple_of(2));
-pub(super) const USERS: Fact = display_only_fact(details::USERS, |bytes| details::read_users(bytes).is_some());
+pub(super) const TEMPERATURES_FACT: Fact =
+    display_only_fact(details::TEMPERATURES_FACT_NUMBER, |bytes| bytes.len() <= GPUS_MAX);
+pub(super) const DURATIONS_FACT: Fact = display_only_fact(details::DURATIONS_FACT_NUMBER, |bytes| {
+    bytes.len() <= 2 * GPUS_MAX && bytes.len().is_multiple_of(2)
+});
+pub(super) const USERS_FACT: Fact =
+    display_only_fact(details::USERS_FACT_NUMBER, |bytes| details::read_users(bytes).is_some());
 
 /// The facts that the sensor process supplies.
-pub(super) const SENSOR_FACTS: &[Fact] =
-    &[USAGE, MODELS, STATUS, LAYOUT, EXACT_MODELS, TEMPERATURES, USERS, DRIVER_MEMORY];
+pub(super) const SENSOR_FACTS: &[Fact] = &[
+    USAGE_FACT,
+    SHORT_MODELS_FACT,
+    STATUS_FACT,
+    LAYOUT_FACT,
+    EXACT_MODELS_FACT,
+    TEMPERATURES_FACT,
+    USERS_FACT,
+    DRIVER_MEMORY,
+];
 
 /// A fact in the host metadata, which is sent again whenever it changes.
 const fn metadata_fact<const NUMBER: u32>(is_valid: fn(&[u8]) -> bool) -> Fact {
-    Fact::optional(NUMBER, Kind::Metadata, &[], is_valid, |published, current| {
+    Fact::optional(NUMBER, FactKind::Metadata, &[], is_valid, |published, current| {
         published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER)
     })
 }
 
 /// A display-only fact, which never triggers an early report.
 const fn display_only_fact(number: u32, is_valid: fn(&[u8]) -> bool) -> Fact {
-    Fact::optional(number, Kind::Report, &[], is_valid, |_, _| false)
+    Fact::optional(number, FactKind::Report, &[], is_valid, |_, _| false)
 }
 
 /// The total and free counts of [`Gpus::from_host`], without allocating: filters evaluate them for every host.
-fn counts(host: &HostView) -> Option<(u64, Option<u64>)> {
+fn total_and_free_counts(host: &HostView) -> Option<(u64, Option<u64>)> {
     let Some(slots) = models::slot_count(&host.further) else {
         return HostFlags::from_host(host).has_no_gpus.then_some((0, Some(0)));
     };
     let usage = usage::Usage::from_report(&host.further);
     let (mut count, mut free) = (0, None);
     for (slot, status) in details::statuses(&host.further).take(slots).enumerate() {
-        if status.unusable.is_none_or(GpuUnusable::is_counted) {
+        if status.unusable.is_none_or(GpuUnusableReason::counts_toward_gpu_total) {
             count += 1;
             if let Some(is_free) = usage.is_free(slot) {
                 *free.get_or_insert(0) += u64::from(is_free);
@@ -124,7 +137,7 @@ fn counts(host: &HostView) -> Option<(u64, Option<u64>)> {
 }
 
 /// Concatenates one entry per slot, omitting trailing entries that repeat their predecessor.
-fn pack<const N: usize>(entries: impl Iterator<Item = [u8; N]>) -> Vec<u8> {
+fn pack_entries<const N: usize>(entries: impl Iterator<Item = [u8; N]>) -> Vec<u8> {
     let mut entries: Vec<[u8; N]> = entries.collect();
     while matches!(entries[..], [.., previous, last] if previous == last) {
         entries.pop();
@@ -132,8 +145,8 @@ fn pack<const N: usize>(entries: impl Iterator<Item = [u8; N]>) -> Vec<u8> {
     entries.concat()
 }
 
-/// The entry for `slot` in the output of [`pack`].
-fn unpack<const N: usize>(bytes: &[u8], slot: usize) -> Option<[u8; N]> {
+/// The entry for `slot` in the output of [`pack_entries`].
+fn unpack_entry<const N: usize>(bytes: &[u8], slot: usize) -> Option<[u8; N]> {
     let (entries, _) = bytes.as_chunks::<N>();
     entries.get(slot).or(entries.last()).copied()
 }
@@ -171,42 +184,42 @@ impl Gpus {
     /// The GPUs that count for `host`, without user names, or `None` if it reports nothing about GPUs.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
-        let mut gpus = Self::all_slots(host)?;
-        gpus.list.retain(|gpu| gpu.unusable.is_none_or(GpuUnusable::is_counted));
+        let mut gpus = Self::from_host_with_all_slots(host)?;
+        gpus.list.retain(|gpu| gpu.unusable.is_none_or(GpuUnusableReason::counts_toward_gpu_total));
         gpus.list.iter_mut().for_each(|gpu| gpu.user_names.clear());
         Some(gpus)
     }
 
     /// One entry per slot of `host`, including failed cards and any user names that it shares.
     #[must_use]
-    pub fn all_slots(host: &HostView) -> Option<Self> {
+    pub fn from_host_with_all_slots(host: &HostView) -> Option<Self> {
         Self::decode(&host.further, &host.further)
             .or_else(|| HostFlags::from_host(host).has_no_gpus.then(Self::default))
     }
 
     fn decode(report: &OptionalFacts, metadata: &OptionalFacts) -> Option<Self> {
         let mut list = models::read(metadata)?;
-        layout::apply(metadata, &mut list);
+        layout::read_into_gpus(metadata, &mut list);
         driver_memory::apply(metadata, &mut list);
         let usage = usage::Usage::from_report(report);
         let mut next_index = [0; GpuVendor::ALL.len()];
         for (slot, gpu) in list.iter_mut().enumerate() {
             (gpu.slot, gpu.index) = (slot, next_index[gpu.vendor as usize]);
             next_index[gpu.vendor as usize] += 1;
-            usage.apply(gpu);
+            usage.read_into_gpu(gpu);
         }
-        details::apply(report, &mut list);
+        details::read_into_gpus(report, &mut list);
         Some(Self { trouble: usage.fault, list })
     }
 
     /// Adds a sensor reading to this host's facts. GPUs beyond [`GPUS_MAX`] are only counted.
-    pub fn add_to(&self, facts: &mut HostFacts) {
-        let (list, omitted) = self.list.split_at(self.list.len().min(GPUS_MAX));
+    pub fn add_to_facts(&self, facts: &mut HostFacts) {
+        let (list, omitted_gpus_message) = self.list.split_at(self.list.len().min(GPUS_MAX));
         if list.is_empty() {
             return;
         }
         models::write(list, &mut facts.metadata_facts);
-        layout::write(list, omitted.len(), &mut facts.metadata_facts);
+        layout::write(list, omitted_gpus_message.len(), &mut facts.metadata_facts);
         driver_memory::write(list, &mut facts.metadata_facts);
         usage::write(self.trouble, list, &mut facts.report_facts);
         details::write_status(list, 0, &mut facts.report_facts);
@@ -219,7 +232,7 @@ impl Gpus {
     /// Removes what `[host] share_presence` and `share_users` keep private from a sensor reading.
     pub fn apply_privacy(facts: &mut HostFacts, share_presence: bool, share_users: bool) {
         if !(share_presence && share_users) {
-            facts.report_facts.remove(details::USERS);
+            facts.report_facts.remove(details::USERS_FACT_NUMBER);
         }
         if !share_presence {
             usage::hide_user_counts(&mut facts.report_facts);
@@ -231,38 +244,44 @@ impl Gpus {
     pub fn slot_masks(facts: &HostFacts) -> (u32, u32) {
         let slots = models::slot_count(&facts.metadata_facts).unwrap_or(0);
         let usage = usage::Usage::from_report(&facts.report_facts);
-        ((1 << slots) - 1, (0..slots).filter(|slot| usage.is_grantable(*slot)).map(|slot| 1_u32 << slot).sum())
+        ((1 << slots) - 1, (0..slots).filter(|slot| usage.is_reservable(*slot)).map(|slot| 1_u32 << slot).sum())
     }
 
     /// The number of requests queued at `host`, or `None` if it does not report one.
     #[must_use]
     pub fn queue_len(host: &HostView) -> Option<u8> {
-        let reported = host.further.get(details::STATUS).and_then(|bytes| bytes.first().copied());
-        reported.or_else(|| host.further.get(layout::NUMBER).map(|_| 0))
+        let reported = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
+        reported.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))
     }
 
     /// Describes a driver problem or failed cards at `host`: the conditions that fail the GPU health check.
     #[must_use]
-    pub fn failure(host: &HostView) -> Option<String> {
-        let gpus = Self::all_slots(host)?;
-        gpus.trouble.map(|trouble| trouble.as_str().to_owned()).or_else(|| gpus.describe(GpuUnusable::Failed))
+    pub fn failure_message(host: &HostView) -> Option<String> {
+        let gpus = Self::from_host_with_all_slots(host)?;
+        gpus.trouble
+            .map(|trouble| trouble.as_str().to_owned())
+            .or_else(|| gpus.describe_unusable(GpuUnusableReason::Failed))
     }
 
     /// Describes everything that keeps GPUs of `host` out of use and needs an administrator.
     #[must_use]
     pub fn problems(host: &HostView) -> Vec<String> {
-        let without_instances = Self::all_slots(host).and_then(|gpus| gpus.describe(GpuUnusable::NoMigInstances));
-        [Self::failure(host), without_instances, Self::omitted(host)].into_iter().flatten().collect()
+        let without_instances = Self::from_host_with_all_slots(host)
+            .and_then(|gpus| gpus.describe_unusable(GpuUnusableReason::NoMigInstances));
+        [Self::failure_message(host), without_instances, Self::omitted_gpus_message(host)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Describes the GPUs of `host` that got no slot, if there are any.
     #[must_use]
-    pub fn omitted(host: &HostView) -> Option<String> {
+    pub fn omitted_gpus_message(host: &HostView) -> Option<String> {
         let count = layout::omitted(&host.further);
         (count > 0).then(|| format!("{count} more not listed (the limit is {GPUS_MAX} GPUs per host)"))
     }
 
-    fn describe(&self, reason: GpuUnusable) -> Option<String> {
+    fn describe_unusable(&self, reason: GpuUnusableReason) -> Option<String> {
         let affected = self.list.iter().filter(|gpu| gpu.unusable == Some(reason));
         let indices: Vec<String> = affected.map(|gpu| gpu.index.to_string()).collect();
         let plural = if indices.len() == 1 { "" } else { "s" };

@@ -6,8 +6,8 @@
 use super::{GPUS_MAX, Gpu, GpuVendor};
 use crate::model::OptionalFacts;
 
-pub(super) const SHORT: u32 = 23;
-pub(super) const EXACT: u32 = 31;
+pub(super) const SHORT_NAMES_FACT_NUMBER: u32 = 23;
+pub(super) const EXACT_NAMES_FACT_NUMBER: u32 = 31;
 
 const SHORT_BYTES_MAX: usize = 56;
 
@@ -18,7 +18,7 @@ const EXACT_BYTES_MAX: usize = 136;
 const ENTRY_HEADER_LEN: usize = 6;
 
 /// The size of NVML's name buffer.
-const NAME_MAX: usize = 96;
+const NAME_LEN_MAX: usize = 96;
 
 const MIG_MARKER: &str = " MIG ";
 const VENDOR_PREFIXES: [(&str, GpuVendor); 5] = [
@@ -39,12 +39,12 @@ pub(super) struct Model {
 impl Model {
     /// The model of `gpu`, with any marker that its name lacks.
     fn from_gpu(gpu: &Gpu) -> Self {
-        let name = gpu.model.bytes().filter(is_printable).take(NAME_MAX).map(char::from).collect();
+        let name = gpu.model.bytes().filter(is_printable).take(NAME_LEN_MAX).map(char::from).collect();
         let mib = gpu.memory_total_bytes.and_then(|bytes| u32::try_from(bytes >> 20).ok()).unwrap_or(0);
-        Self { name, mib }.with_markers(gpu.vendor, gpu.mig)
+        Self { name, mib }.with_vendor_and_mig_markers(gpu.vendor, gpu.mig)
     }
 
-    fn with_markers(mut self, vendor: GpuVendor, mig: bool) -> Self {
+    fn with_vendor_and_mig_markers(mut self, vendor: GpuVendor, mig: bool) -> Self {
         if vendor != GpuVendor::Nvidia && self.vendor() != vendor {
             self.name = format!("{} {}", vendor.as_str(), self.name);
         }
@@ -77,8 +77,9 @@ impl Model {
 
     /// A description that overstates neither of two models of one vendor.
     fn merged(&self, other: &Self) -> Self {
-        let name = self.name[..common_prefix(&self.name, &other.name)].to_owned();
-        Self { name, mib: self.mib.min(other.mib) }.with_markers(self.vendor(), self.is_mig() || other.is_mig())
+        let name = self.name[..common_prefix_len(&self.name, &other.name)].to_owned();
+        Self { name, mib: self.mib.min(other.mib) }
+            .with_vendor_and_mig_markers(self.vendor(), self.is_mig() || other.is_mig())
     }
 }
 
@@ -86,23 +87,24 @@ fn is_printable(byte: &u8) -> bool {
     (b' '..=b'~').contains(byte)
 }
 
-fn common_prefix(a: &str, b: &str) -> usize {
+fn common_prefix_len(a: &str, b: &str) -> usize {
     a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count()
 }
 
 pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
     let models: Vec<Model> = gpus.iter().map(Model::from_gpu).collect();
-    let (short, exact) = (write_short(&models), write_exact(&models));
-    metadata.put(SHORT, &short);
-    if read_short(&short) != Some(models) && exact.len() <= EXACT_BYTES_MAX {
-        metadata.put(EXACT, &exact);
+    let (short, exact) = (write_short_names(&models), write_exact_names(&models));
+    metadata.put(SHORT_NAMES_FACT_NUMBER, &short);
+    if read_short_names(&short) != Some(models) && exact.len() <= EXACT_BYTES_MAX {
+        metadata.put(EXACT_NAMES_FACT_NUMBER, &exact);
     }
 }
 
 /// One GPU per slot, with the vendor and MIG flag that its name implies.
 pub(super) fn read(metadata: &OptionalFacts) -> Option<Vec<Gpu>> {
-    let short = read_short(metadata.get(SHORT)?)?;
-    let exact = metadata.get(EXACT).and_then(read_exact).filter(|exact| exact.len() == short.len());
+    let short = read_short_names(metadata.get(SHORT_NAMES_FACT_NUMBER)?)?;
+    let exact =
+        metadata.get(EXACT_NAMES_FACT_NUMBER).and_then(read_exact_names).filter(|exact| exact.len() == short.len());
     let gpu = |model: Model| Gpu {
         vendor: model.vendor(),
         mig: model.is_mig(),
@@ -114,7 +116,7 @@ pub(super) fn read(metadata: &OptionalFacts) -> Option<Vec<Gpu>> {
 }
 
 pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
-    let (mut rest, mut slots) = (metadata.get(SHORT)?, 0);
+    let (mut rest, mut slots) = (metadata.get(SHORT_NAMES_FACT_NUMBER)?, 0);
     while let Some(([count, .., len], remainder)) = rest.split_first_chunk::<ENTRY_HEADER_LEN>() {
         (slots, rest) = (slots + usize::from(*count), remainder.get(usize::from(*len)..)?);
     }
@@ -122,7 +124,7 @@ pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
 }
 
 /// One entry per run of equal models, tagged with the length of the run.
-fn write_short(models: &[Model]) -> Vec<u8> {
+fn write_short_names(models: &[Model]) -> Vec<u8> {
     let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_BYTES_MAX {
         let mergeable = (1..runs.len()).filter(|index| runs[index - 1].1.vendor() == runs[*index].1.vendor());
@@ -142,7 +144,7 @@ fn write_short(models: &[Model]) -> Vec<u8> {
     runs.iter().flat_map(|(count, model)| write_entry(*count, model.mib, &model.name)).collect()
 }
 
-pub(super) fn read_short(mut bytes: &[u8]) -> Option<Vec<Model>> {
+pub(super) fn read_short_names(mut bytes: &[u8]) -> Option<Vec<Model>> {
     let mut models = Vec::new();
     while !bytes.is_empty() {
         let (count, model) = read_entry(&mut bytes)?;
@@ -156,7 +158,7 @@ pub(super) fn read_short(mut bytes: &[u8]) -> Option<Vec<Model>> {
 
 /// The slot count, an entry number per slot, and one entry per distinct model. The tag is the length of the prefix
 /// that the name shares with the previous one, which is not repeated.
-fn write_exact(models: &[Model]) -> Vec<u8> {
+fn write_exact_names(models: &[Model]) -> Vec<u8> {
     let mut distinct: Vec<&Model> = Vec::new();
     let mut bytes = vec![models.len() as u8];
     for model in models {
@@ -168,14 +170,14 @@ fn write_exact(models: &[Model]) -> Vec<u8> {
     }
     let mut previous = "";
     for model in distinct {
-        let shared = common_prefix(previous, &model.name);
+        let shared = common_prefix_len(previous, &model.name);
         bytes.extend(write_entry(shared, model.mib, &model.name[shared..]));
         previous = &model.name;
     }
     bytes
 }
 
-pub(super) fn read_exact(bytes: &[u8]) -> Option<Vec<Model>> {
+pub(super) fn read_exact_names(bytes: &[u8]) -> Option<Vec<Model>> {
     let (slots, rest) = bytes.split_first().filter(|(slots, _)| usize::from(**slots) <= GPUS_MAX)?;
     let (numbers, mut rest) = rest.split_at_checked(usize::from(*slots))?;
     let mut distinct: Vec<Model> = Vec::new();

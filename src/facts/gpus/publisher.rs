@@ -6,10 +6,10 @@ use crate::model::Timestamp;
 use crate::model::cbor::limits::REPORT_MAX;
 
 /// The room in a report after its largest header: id, chain link, sequence, flag and metadata version.
-const BODY_MAX: usize = REPORT_MAX - 32;
+const REPORT_BODY_BYTES_MAX: usize = REPORT_MAX - 32;
 
 /// The encoded number and length of the user names fact.
-const FACT_HEADER: usize = 4;
+const FACT_HEADER_BYTES: usize = 4;
 
 /// GPUs that one job has reserved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,13 +60,14 @@ impl GpuPublisher {
         usage::mark_reserved(&gpus, report);
         details::write_status(&gpus, queue_len, report);
         details::write_durations(self.states.iter().map(|(_, since)| now.since(*since).as_secs()), report);
-        report.remove(details::USERS);
-        for optional in [details::DURATIONS, details::TEMPERATURES, details::STATUS] {
-            if facts.encode_report().0.len() > BODY_MAX {
+        report.remove(details::USERS_FACT_NUMBER);
+        for optional in [details::DURATIONS_FACT_NUMBER, details::TEMPERATURES_FACT_NUMBER, details::STATUS_FACT_NUMBER]
+        {
+            if facts.encode_report().0.len() > REPORT_BODY_BYTES_MAX {
                 facts.report_facts.remove(optional);
             }
         }
-        let available_bytes = BODY_MAX.saturating_sub(facts.encode_report().0.len() + FACT_HEADER);
+        let available_bytes = REPORT_BODY_BYTES_MAX.saturating_sub(facts.encode_report().0.len() + FACT_HEADER_BYTES);
         details::write_users(&gpus, available_bytes, &mut facts.report_facts);
     }
 }

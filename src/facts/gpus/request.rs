@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use super::{GPUS_MAX, Gpu, GpuUnusable, GpuVendor, Gpus};
+use super::{GPUS_MAX, Gpu, GpuUnusableReason, GpuVendor, Gpus};
 use crate::model::HostView;
 use crate::model::parse::size;
 
 /// A card with at most this share of its memory in use matches the size that it is sold with.
-const IDLE_MEMORY_PERCENT: u64 = 10;
+const IDLE_MEMORY_USED_PERCENT_MAX: u64 = 10;
 
 /// A request such as `2`, `24G`, `2x24G`, `2xa100` or `a100:2`.
 #[derive(Clone, Debug, PartialEq)]
@@ -116,12 +116,12 @@ impl fmt::Display for GpuRequest {
 impl GpuRequest {
     /// Whether `host` has enough matching GPUs of one vendor, or `None` if that depends on unknown values.
     #[must_use]
-    pub fn fits(&self, host: &HostView) -> Option<bool> {
-        let gpus = Gpus::all_slots(host)?.list;
+    pub fn is_satisfiable_on(&self, host: &HostView) -> Option<bool> {
+        let gpus = Gpus::from_host_with_all_slots(host)?.list;
         let verdict = |gpu: &Gpu| if self.includes_busy { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
         let has_enough = |if_unknown: bool| {
             let masks = masks_by_vendor(&gpus, |gpu| verdict(gpu).unwrap_or(if_unknown));
-            masks.iter().any(|mask| self.is_enough(*mask))
+            masks.iter().any(|mask| self.has_enough_slots(*mask))
         };
         if has_enough(false) { Some(true) } else { (!has_enough(true)).then_some(false) }
     }
@@ -135,7 +135,7 @@ impl GpuRequest {
     /// The mask of the matching slots of `host`. All belong to one vendor, because a job cannot mix vendors.
     #[must_use]
     pub fn slot_mask(&self, host: &HostView) -> u32 {
-        let gpus = Gpus::all_slots(host).unwrap_or_default().list;
+        let gpus = Gpus::from_host_with_all_slots(host).unwrap_or_default().list;
         let is_ready = |gpu: &Gpu| self.can_use_now(gpu) == Some(true);
         // A free GPU that is short of memory must not be asked for: the host would grant it at once.
         let is_awaited =
@@ -143,7 +143,7 @@ impl GpuRequest {
         let ready = masks_by_vendor(&gpus, is_ready);
         let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_awaited(gpu));
         let best = ready.into_iter().zip(matching).min_by_key(|(ready, matching)| {
-            (!self.is_enough(*ready), self.count.saturating_sub(matching.count_ones() as usize))
+            (!self.has_enough_slots(*ready), self.count.saturating_sub(matching.count_ones() as usize))
         });
         best.map_or(0, |(_, matching)| matching)
     }
@@ -152,7 +152,7 @@ impl GpuRequest {
     #[must_use]
     pub fn matches_hardware(&self, gpu: &Gpu) -> Option<bool> {
         // A CUDA process sees only one MIG instance, so several are granted only if the request names them.
-        if gpu.mig && self.count > 1 && !self.names_instance(gpu) {
+        if gpu.mig && self.count > 1 && !self.selects_mig_instance(gpu) {
             return Some(false);
         }
         match &self.kind {
@@ -163,12 +163,12 @@ impl GpuRequest {
     }
 
     /// Whether the request is more specific than the name of the card that `instance` belongs to.
-    fn names_instance(&self, instance: &Gpu) -> bool {
+    fn selects_mig_instance(&self, instance: &Gpu) -> bool {
         let card = instance.model.split(" MIG").next().unwrap_or_default();
         matches!(&self.kind, GpuKind::Model(pattern) if !matches_model(pattern, instance.vendor, card))
     }
 
-    fn is_enough(&self, mask: u32) -> bool {
+    fn has_enough_slots(&self, mask: u32) -> bool {
         mask.count_ones() as usize >= self.count
     }
 
@@ -198,7 +198,7 @@ fn available_memory(gpu: &Gpu) -> Option<u64> {
         return gpu.nominal_memory_bytes();
     }
     let (total, free) = gpu.memory_total_bytes.zip(gpu.memory_free_bytes)?;
-    let is_idle = !gpu.unified_memory && total.saturating_sub(free) <= total / 100 * IDLE_MEMORY_PERCENT;
+    let is_idle = !gpu.unified_memory && total.saturating_sub(free) <= total / 100 * IDLE_MEMORY_USED_PERCENT_MAX;
     if is_idle { gpu.nominal_memory_bytes() } else { Some(free) }
 }
 
@@ -229,10 +229,10 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
 #[must_use]
 pub fn gpu_inventory<'a>(hosts: impl IntoIterator<Item = &'a HostView>) -> String {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    let gpus = hosts.into_iter().filter_map(Gpus::all_slots).flat_map(|gpus| gpus.list);
-    for gpu in gpus.filter(|gpu| gpu.unusable != Some(GpuUnusable::Integrated)) {
+    let gpus = hosts.into_iter().filter_map(Gpus::from_host_with_all_slots).flat_map(|gpus| gpus.list);
+    for gpu in gpus.filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated)) {
         let size = gpu.nominal_memory_bytes().map(|bytes| format!("{}G", bytes >> 30));
-        let notes: Vec<&str> = size.as_deref().into_iter().chain(gpu.unusable.map(GpuUnusable::as_str)).collect();
+        let notes: Vec<&str> = size.as_deref().into_iter().chain(gpu.unusable.map(GpuUnusableReason::as_str)).collect();
         let name = if notes.is_empty() { gpu.model } else { format!("{} ({})", gpu.model, notes.join(", ")) };
         *counts.entry(name).or_default() += 1;
     }

@@ -14,7 +14,7 @@ use crate::os::process::privileges;
 
 /// Identifies a host's daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HostDaemon {
+pub(crate) struct DaemonLocator {
     host: u64,
     /// The caller's client port or socket. The hosts of one network usually agree on them.
     port: Option<String>,
@@ -22,14 +22,14 @@ pub(crate) struct HostDaemon {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FindError {
+pub(crate) enum FindDaemonError {
     #[error("the host's daemon does not answer")]
     NoResponse,
     #[error("the host's daemon belongs to another user")]
     OtherUser,
 }
 
-impl HostDaemon {
+impl DaemonLocator {
     pub fn new(host: NodeId, caller_daemon: &DaemonSelector) -> Self {
         let (port, socket) = match caller_daemon {
             DaemonSelector::OfPort(port) => (Some(port.to_string()), None),
@@ -44,13 +44,13 @@ impl HostDaemon {
     }
 
     /// Returns a connection to the daemon, and its view of its own host.
-    pub fn find(&self) -> Result<(Client, HostView), FindError> {
+    pub fn find(&self) -> Result<(Client, HostView), FindDaemonError> {
         let environment = Environment::of_process();
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let connect = |daemon: DaemonSelector| Client::connect(&daemon, &environment);
         let (by_port, error) = match connect(DaemonSelector::OfPort(port)) {
-            Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindError::OtherUser),
-            result => (result.ok(), FindError::NoResponse),
+            Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindDaemonError::OtherUser),
+            result => (result.ok(), FindDaemonError::NoResponse),
         };
         let other_clients = candidate_sockets(self.socket.as_deref(), &environment)
             .flat_map(|path| connect(DaemonSelector::At(DaemonLocation::Socket(path))));

@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::find_daemon::HostDaemon;
-use super::ticket::Ticket;
+use super::find_daemon::DaemonLocator;
+use super::ticket::ReservationTicket;
 
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
 pub(super) const GREETING: &str = "peermon-supervisor-1";
@@ -25,7 +25,7 @@ pub(crate) const VERSION: u8 = 2;
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of unacknowledged input frames. The supervisor buffers them, so unread input never delays a signal or heartbeat.
-pub(super) const INPUT_WINDOW: usize = 16;
+pub(super) const INPUT_WINDOW_CHUNKS: usize = 16;
 
 /// Bytes of input or output in one frame.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -39,7 +39,7 @@ pub(crate) struct JobSpec {
     pub command: Vec<OsString>,
     pub directory: OsString,
     pub variables: Vec<(OsString, OsString)>,
-    pub ticket: Option<Ticket>,
+    pub ticket: Option<ReservationTicket>,
     /// The job ends after this long without contact.
     pub lost_after: Duration,
     /// Time from the first signal to `KILL`.
@@ -55,7 +55,7 @@ pub(crate) struct JobSpec {
     pub terminal: Option<TerminalSpec>,
     /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
     #[serde(default)]
-    pub hide_reserved_gpus: Option<HostDaemon>,
+    pub hide_reserved_gpus: Option<DaemonLocator>,
 }
 
 impl JobSpec {
@@ -101,7 +101,7 @@ pub(crate) enum Role {
     },
     /// Runs until it is withdrawn. `retire` is a shell command.
     Worker {
-        daemon: HostDaemon,
+        daemon: DaemonLocator,
         retire: Option<OsString>,
     },
 }
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rejects_stray_text_and_truncation() {
+    fn frame_reader_rejects_plain_text_and_truncated_frames() {
         let (report, mut frame) = (Report::Stdout(ByteBuf::from(vec![0xff; CHUNK_BYTES])), Vec::new());
         write(&mut frame, &report).unwrap();
         assert_eq!(read::<Report>(&frame[..]).unwrap(), report);

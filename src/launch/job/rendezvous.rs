@@ -44,25 +44,25 @@ pub(super) fn reserve_port(address: IpAddr) -> io::Result<(TcpListener, u16)> {
 
 /// Completes the address of rank 0, and copies it to torchrun's variables.
 pub(super) fn set_port(command: &mut Command, port: u16) {
-    if env_value(command, "MASTER_PORT").is_none() {
+    if command_env_value(command, "MASTER_PORT").is_none() {
         command.env("MASTER_PORT", port.to_string());
     }
     for (name, torchrun_name) in [("MASTER_ADDR", "PET_MASTER_ADDR"), ("MASTER_PORT", "PET_MASTER_PORT")] {
-        let value = env_value(command, torchrun_name).or_else(|| env_value(command, name));
+        let value = command_env_value(command, torchrun_name).or_else(|| command_env_value(command, name));
         command.envs(value.map(|value| (torchrun_name, value)));
     }
 }
 
 /// Gives a job on one host a free port, because PyTorch's default of 29500 would collide with other jobs there.
 pub(super) fn set_default_port(command: &mut Command) -> io::Result<()> {
-    let port = match job_value(command, "PET_MASTER_PORT").or_else(|| job_value(command, "MASTER_PORT")) {
+    let port = match job_env_value(command, "PET_MASTER_PORT").or_else(|| job_env_value(command, "MASTER_PORT")) {
         Some(port) => port,
         // Ranks that were started as separate jobs meet at the default port.
-        None if names_master_host(command) => return Ok(()),
+        None if has_explicit_master_address(command) => return Ok(()),
         None => reserve_port(Ipv4Addr::UNSPECIFIED.into())?.1.to_string().into(),
     };
     for name in ["MASTER_PORT", "PET_MASTER_PORT"] {
-        if job_value(command, name).is_none() {
+        if job_env_value(command, name).is_none() {
             command.env(name, &port);
         }
     }
@@ -70,12 +70,12 @@ pub(super) fn set_default_port(command: &mut Command) -> io::Result<()> {
 }
 
 /// Whether the job's variables or torchrun's options, which may be inside `sh -c`, give a master other than localhost.
-fn names_master_host(command: &Command) -> bool {
+fn has_explicit_master_address(command: &Command) -> bool {
     let arguments: Vec<_> = command.get_args().map(OsStr::to_string_lossy).collect();
     let words: Vec<&str> =
         arguments.iter().flat_map(|text| text.split([' ', '='])).filter(|word| !word.is_empty()).collect();
     let option = words.windows(2).find(|pair| ["--master-addr", "--master_addr"].contains(&pair[0]));
-    let variable = || job_value(command, "PET_MASTER_ADDR").or_else(|| job_value(command, "MASTER_ADDR"));
+    let variable = || job_env_value(command, "PET_MASTER_ADDR").or_else(|| job_env_value(command, "MASTER_ADDR"));
     let master = option.map(|pair| OsString::from(pair[1])).or_else(variable);
     master.is_some_and(|host| !["localhost", "127.0.0.1", "::1"].iter().any(|local| host == *local))
 }
@@ -86,7 +86,7 @@ pub(super) fn set_interface(command: &mut Command, address: IpAddr, warn: impl F
     let local = addresses::local_addresses().into_iter().find(|local| is_match(local.address));
     // Without the `=`, NCCL takes eth1 as a prefix that also matches eth10.
     for (name, prefix, is_chosen) in [
-        (GLOO_INTERFACE_VAR, "", job_value(command, GLOO_INTERFACE_VAR).is_some()),
+        (GLOO_INTERFACE_VAR, "", job_env_value(command, GLOO_INTERFACE_VAR).is_some()),
         (NCCL_INTERFACE_VAR, "=", is_nccl_interface_chosen(command)),
     ] {
         match &local {
@@ -103,7 +103,7 @@ pub(super) fn set_interface(command: &mut Command, address: IpAddr, warn: impl F
 /// `NCCL_COMM_ID`, they choose the interface in that address's subnet.
 fn is_nccl_interface_chosen(command: &Command) -> bool {
     let mut files: Vec<PathBuf> = vec!["/etc/nccl.conf".into(), "/etc/rccl.conf".into()];
-    if let Some(file) = job_value(command, "NCCL_CONF_FILE").filter(|file| !file.is_empty()) {
+    if let Some(file) = job_env_value(command, "NCCL_CONF_FILE").filter(|file| !file.is_empty()) {
         files.push(file.into());
     } else if let Ok(Some(user)) = User::from_uid(getuid()) {
         files.extend([".nccl.conf", ".rccl.conf"].map(|name| user.dir.join(name)));
@@ -112,15 +112,15 @@ fn is_nccl_interface_chosen(command: &Command) -> bool {
     [NCCL_INTERFACE_VAR, "NCCL_COMM_ID"].into_iter().any(|name| {
         let assignment = format!("{name}=");
         let mut lines = texts.iter().flat_map(|text| text.split(|byte| *byte == b'\n'));
-        job_value(command, name).is_some() || lines.any(|line| line.starts_with(assignment.as_bytes()))
+        job_env_value(command, name).is_some() || lines.any(|line| line.starts_with(assignment.as_bytes()))
     })
 }
 
 /// The value that the job will see: its own, or else this host's.
-fn job_value(command: &Command, name: &str) -> Option<OsString> {
-    env_value(command, name).or_else(|| env::var_os(name))
+fn job_env_value(command: &Command, name: &str) -> Option<OsString> {
+    command_env_value(command, name).or_else(|| env::var_os(name))
 }
 
-fn env_value(command: &Command, name: &str) -> Option<OsString> {
+fn command_env_value(command: &Command, name: &str) -> Option<OsString> {
     command.get_envs().find(|(key, _)| *key == name)?.1.map(OsStr::to_owned)
 }

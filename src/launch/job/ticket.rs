@@ -2,17 +2,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::find_daemon::HostDaemon;
+use super::find_daemon::DaemonLocator;
 use crate::client::DaemonSelector;
-use crate::launch::reserve::Grant;
+use crate::launch::reserve::GrantedReservation;
 use crate::model::NodeId;
 use crate::model::reservation::Hold;
 
 /// Describes a grant to the target host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ticket {
+pub(crate) struct ReservationTicket {
     #[serde(flatten)]
-    pub daemon: HostDaemon,
+    pub daemon: DaemonLocator,
     pub request: u64,
     /// One bit per GPU that would satisfy the request.
     #[serde(rename = "fitting")]
@@ -22,11 +22,16 @@ pub(crate) struct Ticket {
     pub by_uuid: bool,
 }
 
-impl Ticket {
+impl ReservationTicket {
     /// Returns `None` if the grant includes no GPUs.
-    pub fn new(host: NodeId, Grant { claim, devices }: Grant, by_uuid: bool, daemon: &DaemonSelector) -> Option<Self> {
+    pub fn new(
+        host: NodeId,
+        GrantedReservation { claim, devices }: GrantedReservation,
+        by_uuid: bool,
+        daemon: &DaemonSelector,
+    ) -> Option<Self> {
         let (daemon, request, acceptable_gpus, count) =
-            (HostDaemon::new(host, daemon), claim.request, claim.fitting, claim.count);
+            (DaemonLocator::new(host, daemon), claim.request, claim.fitting, claim.count);
         (devices != 0).then_some(Self { daemon, request, acceptable_gpus, count, devices, by_uuid })
     }
 

@@ -3,24 +3,25 @@
 use std::thread;
 use std::time::Duration;
 
-use super::{Grant, Reserver, Round};
+use super::{GrantedReservation, ReservationRequester, SelectionRound};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, HostTable};
 use crate::model::reservation::lowest_bits;
 use crate::model::{Claim, ClaimAnswer, HostView, NodeId};
 use crate::os::clock;
-use crate::scheduler::placement::Ranked;
-use crate::scheduler::reservation::waiter::{Obstacle, Verdict, WaitLimit};
+use crate::scheduler::placement::RankedHost;
+use crate::scheduler::reservation::waiter::{BlockReason, ClaimOutcome, WaitLimit};
 
 /// The pause between polls for a host's answer doubles from the first value to the second.
-const POLL_MIN: Duration = Duration::from_millis(1);
-const POLL_MAX: Duration = Duration::from_millis(32);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(32);
 
-impl Reserver {
+impl ReservationRequester {
     /// Orders the eligible hosts for asking: all that seem to have free GPUs, then a shortlist of the busy ones.
     pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
-        let seems_free = |host: &&HostView| self.gpus.as_ref().is_none_or(|request| request.fits(host) == Some(true));
+        let seems_free =
+            |host: &&HostView| self.gpus.as_ref().is_none_or(|request| request.is_satisfiable_on(host) == Some(true));
         let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(seems_free);
         let shortlist = self.waiter.shortlist(busy.iter().map(|host| host.id).collect());
         hosts.extend(busy.into_iter().filter(|host| shortlist.contains(&host.id)));
@@ -28,20 +29,26 @@ impl Reserver {
     }
 
     /// Asks `host` for a grant.
-    pub fn request_grant(&mut self, client: &mut Client, host: &HostView, console: &Console) -> Option<Grant> {
+    pub fn request_reservation(
+        &mut self,
+        client: &mut Client,
+        host: &HostView,
+        console: &Console,
+    ) -> Option<GrantedReservation> {
         let matching_slots =
             self.gpus.as_ref().map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().slot_mask(host));
-        let (claim, mut poll_interval) = (self.waiter.build_claim(clock::now(), host.id, matching_slots), POLL_MIN);
+        let (claim, mut poll_interval) =
+            (self.waiter.build_claim(clock::now(), host.id, matching_slots), POLL_INTERVAL_MIN);
         loop {
             let answer = self.send(client, host.id, claim);
-            match self.waiter.interpret(clock::now(), host.id, answer) {
-                Some(Verdict::Granted(devices)) => return Some(Grant { claim, devices }),
-                Some(Verdict::Unreserved) => return self.grant_without_reservation(host, claim, console),
-                Some(Verdict::Blocked(_)) => return None,
+            match self.waiter.interpret_answer(clock::now(), host.id, answer) {
+                Some(ClaimOutcome::Granted(devices)) => return Some(GrantedReservation { claim, devices }),
+                Some(ClaimOutcome::Unreserved) => return self.grant_without_reservation(host, claim, console),
+                Some(ClaimOutcome::Blocked(_)) => return None,
                 None if self.connection_error.is_some() => return None,
                 None => thread::sleep(poll_interval),
             }
-            poll_interval = (poll_interval * 2).min(POLL_MAX);
+            poll_interval = (poll_interval * 2).min(POLL_INTERVAL_MAX);
         }
     }
 
@@ -53,7 +60,7 @@ impl Reserver {
     }
 
     /// Returns the grants of the selected hosts, but keeps the request's positions in their queues.
-    pub fn step_back(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+    pub fn release_keeping_queue_position(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
         for (host, claim) in self.waiter.cancel(self.wait_limit != WaitLimit::None, is_selected) {
             self.send(client, host, claim);
         }
@@ -79,12 +86,14 @@ impl Reserver {
         };
         let doctor_hint = "run 'peermon doctor' on that host";
         let (message, hint) = match self.waiter.most_promising_host() {
-            Some((Obstacle::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor_hint),
-            Some((Obstacle::Silent, id)) => (format!("{} does not answer reservation requests", name(id)), doctor_hint),
-            Some((Obstacle::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
+            Some((BlockReason::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor_hint),
+            Some((BlockReason::Silent, id)) => {
+                (format!("{} does not answer reservation requests", name(id)), doctor_hint)
+            }
+            Some((BlockReason::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
                 (format!("{reserved_message} (queue position {} on {})", ahead + 1, name(id)), hint)
             }
-            Some((Obstacle::Queued(_), _)) | None => (reserved_message.to_owned(), hint),
+            Some((BlockReason::Queued(_), _)) | None => (reserved_message.to_owned(), hint),
         };
         Failure::new(Exit::NoEligibleHost, message, hint)
     }
@@ -95,11 +104,11 @@ impl Reserver {
     /// as soon as the remaining hosts are too few.
     pub fn reserve_all(
         &mut self,
-        Round { client, table, ranking, .. }: &mut Round<'_>,
-        is_enough: impl Fn(&[Ranked<'_>]) -> bool,
+        SelectionRound { client, table, ranking, .. }: &mut SelectionRound<'_>,
+        is_enough: impl Fn(&[RankedHost<'_>]) -> bool,
         console: &Console,
-    ) -> Result<Vec<(NodeId, Grant)>, Failure> {
-        let (mut reserved, mut grants) = (Vec::<Ranked<'_>>::new(), Vec::new());
+    ) -> Result<Vec<(NodeId, GrantedReservation)>, Failure> {
+        let (mut reserved, mut grants) = (Vec::<RankedHost<'_>>::new(), Vec::new());
         let ranked = |host: &HostView| ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied();
         let mut hosts: Vec<_> =
             self.order_candidates(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
@@ -109,7 +118,7 @@ impl Reserver {
         let mut remaining = &hosts[..];
         while let [next, rest @ ..] = remaining {
             remaining = rest;
-            let Some(grant) = self.request_grant(client, next.host, console) else {
+            let Some(grant) = self.request_reservation(client, next.host, console) else {
                 if self.is_contended && !is_enough(&[&reserved[..], remaining].concat()) {
                     break;
                 }
@@ -124,10 +133,10 @@ impl Reserver {
         }
         if !reserved.is_empty() {
             self.is_contended = true;
-            self.waiter.wait_for_slow_hosts();
+            self.waiter.extend_answer_timeout();
         }
         let is_unused = |host| reserved.iter().chain(remaining).any(|ranked| ranked.host.id == host);
-        self.step_back(client, is_unused);
+        self.release_keeping_queue_position(client, is_unused);
         Err(self.refusal_error(table))
     }
 
@@ -143,13 +152,18 @@ impl Reserver {
     }
 
     /// Chooses from the host's metrics if an older daemon makes no reservation.
-    fn grant_without_reservation(&self, host: &HostView, claim: Claim, console: &Console) -> Option<Grant> {
+    fn grant_without_reservation(
+        &self,
+        host: &HostView,
+        claim: Claim,
+        console: &Console,
+    ) -> Option<GrantedReservation> {
         let devices = self.gpus.as_ref().map(|request| lowest_bits(request.slot_mask(host), claim.count));
         if devices.is_some_and(|devices| devices.count_ones() < u32::from(claim.count)) {
             return None;
         }
         console
             .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
-        Some(Grant { claim, devices: devices.unwrap_or(0) })
+        Some(GrantedReservation { claim, devices: devices.unwrap_or(0) })
     }
 }

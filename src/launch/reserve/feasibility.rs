@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Purpose, Reserver};
+use super::{ReservationPurpose, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
@@ -18,9 +18,9 @@ const JOIN_GRACE_SECONDS: u64 = 5;
 /// A host whose GPUs are unknown is assumed to match for this long, in case its sensor is starting.
 const SENSOR_STARTUP_GRACE: Duration = Duration::from_secs(15);
 
-impl Reserver {
-    pub(super) fn has_hardware(&self, host: &HostView) -> Option<bool> {
-        self.gpus.as_ref().map_or(Some(true), |request| request.clone().including_busy().fits(host))
+impl ReservationRequester {
+    pub(super) fn has_requested_gpus(&self, host: &HostView) -> Option<bool> {
+        self.gpus.as_ref().map_or(Some(true), |request| request.clone().including_busy().is_satisfiable_on(host))
     }
 
     /// Fails or warns, once, if no known host could ever satisfy the request.
@@ -30,11 +30,14 @@ impl Reserver {
         table: &HostTable,
         console: &Console,
     ) -> Result<(), Failure> {
-        if self.is_feasibility_known || self.gpus.is_none() && !matches!(self.purpose, Purpose::Job | Purpose::Worker) {
+        if self.is_feasibility_known
+            || self.gpus.is_none() && !matches!(self.purpose, ReservationPurpose::Job | ReservationPurpose::Worker)
+        {
             return Ok(());
         }
-        let candidate_hosts = || table.hosts.iter().filter(|host| !host.collector && query.could_match(host, table));
-        let capable_count = candidate_hosts().filter(|host| self.has_hardware(host) == Some(true)).count();
+        let candidate_hosts =
+            || table.hosts.iter().filter(|host| !host.collector && query.could_become_eligible(host, table));
+        let capable_count = candidate_hosts().filter(|host| self.has_requested_gpus(host) == Some(true)).count();
         self.is_feasibility_known = capable_count >= self.host_count;
         let will_wait = self.wait_limit != WaitLimit::None;
         let awaits_sensor = self.gpus.is_some()
@@ -71,7 +74,7 @@ impl Reserver {
                 (format!("no host can satisfy this request ({summary})"), "'peermon query --all' lists the hosts")
             }
         };
-        if !will_wait || self.purpose == Purpose::Job {
+        if !will_wait || self.purpose == ReservationPurpose::Job {
             return Err(Failure::new(Exit::NoEligibleHost, message, hint));
         }
         console.warn(message);

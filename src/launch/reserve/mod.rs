@@ -1,6 +1,6 @@
 //! The reservation loop of `run`, `workers`, `smarterSSH` and `--wait`.
 //!
-//! [`Reserver::acquire`] repeats a [`Round`] until it succeeds: it fetches and ranks the hosts, lets the caller claim some,
+//! [`ReservationRequester::acquire`] repeats a [`SelectionRound`] until it succeeds: it fetches and ranks the hosts, lets the caller claim some,
 //! reports progress and sleeps. `claims` talks to the hosts, and `feasibility` rejects a request that can never succeed.
 
 mod claims;
@@ -11,16 +11,16 @@ use std::time::Duration;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, TableReply};
+use crate::cli::host_query::{HostQuery, HostTableReply};
 use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError, HostTable};
 use crate::config::values::WaitTime;
 use crate::facts::GpuRequest;
-use crate::model::reservation::{RequestId, Topic};
+use crate::model::reservation::{RequestId, SubscriptionTopic};
 use crate::model::{Claim, NodeId, Timestamp};
 use crate::os::{clock, entropy};
-use crate::scheduler::placement::{Ranked, Ranking};
-use crate::scheduler::reservation::waiter::{Obstacle, WaitLimit, Waiter};
+use crate::scheduler::placement::{RankedHost, Ranking};
+use crate::scheduler::reservation::waiter::{BlockReason, WaitLimit, Waiter};
 
 /// Minimum time between two progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(crate) fn to_wait_limit(wait: Option<Option<WaitTime>>) -> WaitLimit {
 
 /// What the reservation is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum ReservationPurpose {
     /// The user starts the work, so there will be no holder.
     Listing,
     /// An ssh session.
@@ -56,29 +56,29 @@ pub(crate) enum Purpose {
 
 /// Permission to start on a host.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Grant {
+pub(crate) struct GrantedReservation {
     pub claim: Claim,
     /// One bit per GPU.
     pub devices: u32,
 }
 
 /// One attempt to obtain hosts.
-pub(crate) struct Round<'a> {
+pub(crate) struct SelectionRound<'a> {
     pub client: &'a mut Client,
     pub table: &'a HostTable,
     pub ranking: Ranking<'a>,
     /// Set if the round fails only because hosts cannot be reached at present.
-    pub is_outage: bool,
+    pub is_daemon_outage: bool,
 }
 
 /// One command's request, from the first claim to the last.
 #[derive(Debug)]
-pub(crate) struct Reserver {
+pub(crate) struct ReservationRequester {
     waiter: Waiter,
-    topic: Topic,
+    topic: SubscriptionTopic,
     gpus: Option<GpuRequest>,
     wait_limit: WaitLimit,
-    purpose: Purpose,
+    purpose: ReservationPurpose,
     /// The number of hosts that a job needs.
     host_count: usize,
     started: Timestamp,
@@ -93,18 +93,18 @@ pub(crate) struct Reserver {
     subscription: Option<Subscription>,
     last_progress: Option<(Timestamp, String)>,
     /// The grants that `wait_for_hosts` obtained.
-    grants: Vec<(NodeId, Grant)>,
+    grants: Vec<(NodeId, GrantedReservation)>,
 }
 
-impl Reserver {
-    pub fn new(gpus: Option<&GpuRequest>, wait_limit: WaitLimit, purpose: Purpose) -> Self {
-        let expects_holder = gpus.is_some() && purpose != Purpose::Listing;
+impl ReservationRequester {
+    pub fn new(gpus: Option<&GpuRequest>, wait_limit: WaitLimit, purpose: ReservationPurpose) -> Self {
+        let expects_holder = gpus.is_some() && purpose != ReservationPurpose::Listing;
         let id = RequestId { expects_holder, waiter: entropy::random_u64() as u32, attempt: 0 };
         let count = gpus.map_or(1, |request| u8::try_from(request.count).unwrap_or(u8::MAX));
         let started = clock::now();
         Self {
             waiter: Waiter::new(started, id, count, wait_limit),
-            topic: Topic::Waiter(id.waiter),
+            topic: SubscriptionTopic::Waiter(id.waiter),
             gpus: gpus.cloned(),
             wait_limit,
             purpose,
@@ -131,18 +131,18 @@ impl Reserver {
     }
 
     /// A further request of the same kind. It repeats no warnings, and outlasts a restart of the daemon from the start.
-    pub fn successor(&mut self) -> Self {
+    pub fn next_requester(&mut self) -> Self {
         self.subscription = None;
         let fresh = Self::new(self.gpus.as_ref(), self.wait_limit, self.purpose);
         Self { has_waited: true, is_feasibility_known: true, last_progress: self.last_progress.take(), ..fresh }
     }
 
     /// Whether a host has to agree before the work starts.
-    pub fn needs_grant(&self) -> bool {
+    pub fn needs_reservation(&self) -> bool {
         let should_queue = match self.purpose {
-            Purpose::Listing | Purpose::Session => true,
-            Purpose::Job => self.has_queued,
-            Purpose::Worker => false,
+            ReservationPurpose::Listing | ReservationPurpose::Session => true,
+            ReservationPurpose::Job => self.has_queued,
+            ReservationPurpose::Worker => false,
         };
         self.gpus.is_some() || self.wait_limit != WaitLimit::None && should_queue
     }
@@ -167,26 +167,31 @@ impl Reserver {
         &mut self,
         query: &HostQuery,
         console: &Console,
-        mut attempt: impl FnMut(&mut Self, &mut Round<'_>) -> Result<T, Failure>,
-    ) -> Result<(T, TableReply), Failure> {
+        mut attempt: impl FnMut(&mut Self, &mut SelectionRound<'_>) -> Result<T, Failure>,
+    ) -> Result<(T, HostTableReply), Failure> {
         // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
         let query = query.clone().including_busy_gpus();
         loop {
-            let TableReply { mut client, table, .. } = self.begin_round(&query, console)?;
-            let mut round = Round { client: &mut client, table: &table, ranking: query.rank(&table), is_outage: false };
+            let HostTableReply { mut client, table, .. } = self.begin_round(&query, console)?;
+            let mut round = SelectionRound {
+                client: &mut client,
+                table: &table,
+                ranking: query.rank(&table),
+                is_daemon_outage: false,
+            };
             match attempt(self, &mut round) {
-                Ok(value) => return Ok((value, TableReply { client, table, warnings: Vec::new() })),
+                Ok(value) => return Ok((value, HostTableReply { client, table, warnings: Vec::new() })),
                 Err(failure) => self.end_round(&query, &mut round, failure, console)?,
             }
         }
     }
 
     /// Starts a round by fetching the table. Once waiting has begun, it outlasts a restart of the daemon.
-    fn begin_round(&mut self, query: &HostQuery, console: &Console) -> Result<TableReply, Failure> {
+    fn begin_round(&mut self, query: &HostQuery, console: &Console) -> Result<HostTableReply, Failure> {
         self.connection_error = None;
         let reply = loop {
             if !self.has_waited {
-                break self.fetch_first(query, console, || query.fetch_and_warn(console))?;
+                break self.fetch_first_table(query, console, || query.fetch_and_print_warnings(console))?;
             }
             match query.fetch() {
                 Ok(reply) => break reply,
@@ -199,15 +204,15 @@ impl Reserver {
 
     /// Checks that the daemon answers `query`, and waits for it as the first round would.
     pub fn await_daemon(&mut self, query: &HostQuery, console: &Console) -> Result<(), Failure> {
-        self.fetch_first(query, console, || query.fetch()).map(drop)
+        self.fetch_first_table(query, console, || query.fetch()).map(drop)
     }
 
-    fn fetch_first(
+    fn fetch_first_table(
         &mut self,
         query: &HostQuery,
         console: &Console,
-        fetch: impl Fn() -> Result<TableReply, Failure>,
-    ) -> Result<TableReply, Failure> {
+        fetch: impl Fn() -> Result<HostTableReply, Failure>,
+    ) -> Result<HostTableReply, Failure> {
         let started = clock::now();
         loop {
             match fetch() {
@@ -223,11 +228,11 @@ impl Reserver {
     }
 
     fn restart_timeout(&self, query: &HostQuery) -> Duration {
-        let is_expected = query.daemon.has_traces(&query.settings.environment);
+        let is_expected = query.daemon.appears_installed(&query.settings.environment);
         let timeout = if is_expected { RESTART_TIMEOUT } else { FIRST_START_TIMEOUT };
         match (self.purpose, self.wait_limit) {
-            (Purpose::Job | Purpose::Worker, WaitLimit::Forever) => timeout,
-            (Purpose::Job, WaitLimit::For(limit)) => limit.min(timeout),
+            (ReservationPurpose::Job | ReservationPurpose::Worker, WaitLimit::Forever) => timeout,
+            (ReservationPurpose::Job, WaitLimit::For(limit)) => limit.min(timeout),
             _ => Duration::ZERO,
         }
     }
@@ -247,15 +252,15 @@ impl Reserver {
     fn end_round(
         &mut self,
         query: &HostQuery,
-        Round { client, ranking, is_outage, .. }: &mut Round<'_>,
+        SelectionRound { client, ranking, is_daemon_outage, .. }: &mut SelectionRound<'_>,
         failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
-        let lacks_hosts = !*is_outage && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
-        let is_retryable = lacks_hosts || *is_outage && self.wait_limit != WaitLimit::None;
+        let lacks_hosts = !*is_daemon_outage && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
+        let is_retryable = lacks_hosts || *is_daemon_outage && self.wait_limit != WaitLimit::None;
         self.has_queued |= lacks_hosts;
-        if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != Purpose::Worker {
-            let filtered_out = ranking.filtered_out().filter(|host| self.has_hardware(host) == Some(true));
+        if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
+            let filtered_out = ranking.filtered_out().filter(|host| self.has_requested_gpus(host) == Some(true));
             for host in self.waiter.shortlist(filtered_out.map(|host| host.id).collect()) {
                 let claim = self.waiter.build_claim(clock::now(), host, 0);
                 // The first call may only collect the previous round's answer.
@@ -272,13 +277,13 @@ impl Reserver {
         &mut self,
         query: &mut HostQuery,
         host_count: usize,
-        missing_cpus: impl Fn(&[Ranked<'_>]) -> u32,
+        missing_cpus: impl Fn(&[RankedHost<'_>]) -> u32,
         console: &Console,
-    ) -> Result<TableReply, Failure> {
+    ) -> Result<HostTableReply, Failure> {
         let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
-        let is_enough = |hosts: &[Ranked<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
+        let is_enough = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
         let (grants, reply) = self.acquire(query, console, |reserver, round| {
-            query.check_all_hosts(&round.ranking, round.table, host_count)?;
+            query.require_requested_host_count(&round.ranking, round.table, host_count)?;
             if let shortfall @ 1.. = missing_cpus(&round.ranking.eligible) {
                 let requested = missing_cpus(&[]);
                 let message = format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
@@ -288,7 +293,7 @@ impl Reserver {
             reserver.reserve_all(round, is_enough, console)
         })?;
         *query = query.clone().including_busy_gpus();
-        query.limit_to(grants.iter().map(|(host, _)| *host).collect());
+        query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
         self.grants = grants;
         Ok(reply)
     }
@@ -302,8 +307,9 @@ impl Reserver {
     /// Sleeps until the next round or a wake-up, or returns `failure` if the time is up.
     fn wait_for_next_round(&mut self, query: &HostQuery, failure: Failure, console: &Console) -> Result<(), Failure> {
         let now = clock::now();
-        let is_brief = matches!(self.waiter.most_promising_host(), Some((Obstacle::Settling | Obstacle::Silent, _)))
-            && now.since(self.started) < PROGRESS_INTERVAL;
+        let is_brief =
+            matches!(self.waiter.most_promising_host(), Some((BlockReason::Settling | BlockReason::Silent, _)))
+                && now.since(self.started) < PROGRESS_INTERVAL;
         let Some(delay) = self.waiter.end_round(now) else {
             let WaitLimit::For(limit) = self.wait_limit else { return Err(failure) };
             return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });

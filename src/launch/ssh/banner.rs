@@ -20,7 +20,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Probes `hosts` in order. A returned connection is in blocking mode, and its banner is unread.
-pub(crate) fn first_with_banner(
+pub(crate) fn first_host_with_ssh_banner(
     hosts: &[&HostView],
     mut target: impl FnMut(usize) -> ProbeTarget,
     console: &Console,

@@ -8,7 +8,7 @@ use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::model::HostView;
 use crate::os::net::probe::ProbeResult;
-use crate::scheduler::placement::{Exclusion, Ranking};
+use crate::scheduler::placement::{ExclusionReason, Ranking};
 
 /// Hosts tried beyond those tied for best, which may be down or misreport their load.
 const EXTRA_CANDIDATES: usize = 5;
@@ -29,7 +29,7 @@ pub(crate) fn keep_trusted_names(query: &HostQuery, ranking: &mut Ranking<'_>, c
         let others = if skipped == 1 { String::new() } else { format!(" and {} more", skipped - 1) };
         console.info(format_args!("skipped {}{others}: not listed in [ssh] names", first.host.name));
     }
-    ranking.exclude(&Exclusion::UntrustedName, |host| !is_trusted(host));
+    ranking.exclude(&ExclusionReason::UntrustedName, |host| !is_trusted(host));
 }
 
 /// Returns the hosts to try, best first.

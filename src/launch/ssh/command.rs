@@ -7,7 +7,7 @@ use std::process::Command;
 use super::effective::EffectiveConfig;
 use super::options::SshOptions;
 use super::route::Route;
-use crate::cli::render::names::Naming;
+use crate::cli::render::names::HostNamingMode;
 use crate::cli::settings::LoadedSettings;
 use crate::os::shell;
 
@@ -16,17 +16,17 @@ pub(crate) const EXIT_SSH_FAILED: i32 = 255;
 
 /// The parts of an ssh command that do not depend on the host.
 #[derive(Clone, Debug)]
-pub(crate) struct Login {
+pub(crate) struct LoginSettings {
     pub program: OsString,
     pub options: SshOptions,
     pub user: Option<String>,
     /// Whether the destination is a name or an address.
-    pub naming: Naming,
+    pub naming: HostNamingMode,
 }
 
-impl Login {
+impl LoginSettings {
     pub fn new(settings: &LoadedSettings, options: SshOptions) -> Self {
-        Self { program: program(settings), options, user: None, naming: Naming::Names }
+        Self { program: program(settings), options, user: None, naming: HostNamingMode::Names }
     }
 }
 
@@ -80,7 +80,7 @@ impl SshCommand {
     }
 
     /// Like [`SshCommand::new`], with the user's options followed by those of the route.
-    pub fn for_route(login: &Login, route: &Route) -> Self {
+    pub fn for_route(login: &LoginSettings, route: &Route) -> Self {
         let options = passthrough_args(&login.options).into_iter().chain(route.options.iter().cloned());
         Self::new(&login.program, options, &route.destination)
     }
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passes_options_unchanged() {
+    fn user_options_are_passed_to_ssh_unchanged() {
         let options = SshOptions {
             options: vec!["Port=2222".into(), "BatchMode=yes".into()],
             local_forwards: vec!["8080:localhost:80".into()],

@@ -34,7 +34,7 @@ pub(crate) struct EffectiveConfig {
     /// Why ssh must open the connection itself, which rules out a probe.
     pub no_probe_reason: Option<String>,
     /// Whether ssh will use a running ControlMaster.
-    pub has_master: bool,
+    pub has_control_master: bool,
     /// Whether ssh would share its connection without `ControlPersist`, and so serve other sessions itself.
     pub is_foreground_master: bool,
     /// `UserKnownHostsFile` and `GlobalKnownHostsFile`
@@ -92,7 +92,7 @@ impl EffectiveConfig {
         let proxy_reason = |name: &str| Some(format!("the connection uses {name}"));
         let direct_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
         // A killed master leaves its socket behind.
-        let has_master = !matches!(value("controlmaster"), Some("true" | "yes" | "ask"))
+        let has_control_master = !matches!(value("controlmaster"), Some("true" | "yes" | "ask"))
             && value("controlpath").is_some_and(|path| UnixStream::connect(path).is_ok());
         let no_probe_reason = if is_set("proxyjump") {
             proxy_reason("ProxyJump")
@@ -104,7 +104,7 @@ impl EffectiveConfig {
             direct_reason("BindInterface")
         } else if value("canonicalizehostname").is_some_and(|value| !matches!(value, "no" | "false")) {
             direct_reason("CanonicalizeHostname")
-        } else if has_master {
+        } else if has_control_master {
             Some("ssh reuses an existing connection (ControlPath)".to_owned())
         } else if !is_set("hostname") && !is_set("port") {
             // The program may not be OpenSSH.
@@ -130,7 +130,7 @@ impl EffectiveConfig {
                 .filter(|keyword| is_on(&keyword.to_ascii_lowercase()))
                 .collect(),
             no_probe_reason,
-            has_master,
+            has_control_master,
             is_foreground_master: is_set("controlpath")
                 && value("controlmaster").is_some_and(|value| !matches!(value, "no" | "false"))
                 && !is_on("controlpersist"),
@@ -159,34 +159,34 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(text: &str, port: u16, no_probe_reason: Option<&str>) {
+    fn assert_parsed_config(text: &str, port: u16, no_probe_reason: Option<&str>) {
         let effective = EffectiveConfig::parse(text);
         assert_eq!((effective.port, effective.no_probe_reason.as_deref()), (port, no_probe_reason), "{text:?}");
     }
 
     #[test]
-    fn reads_port_and_proxy() {
-        check("user ada\nhostname node1\nport 2222\nproxycommand none\n", 2222, None);
-        check("port 22\nproxyjump gate.example.edu\n", 22, Some("the connection uses ProxyJump"));
-        check("proxycommand nc -X 5 %h %p\nport 23\n", 23, Some("the connection uses ProxyCommand"));
+    fn port_and_proxy_are_parsed_from_ssh_config() {
+        assert_parsed_config("user ada\nhostname node1\nport 2222\nproxycommand none\n", 2222, None);
+        assert_parsed_config("port 22\nproxyjump gate.example.edu\n", 22, Some("the connection uses ProxyJump"));
+        assert_parsed_config("proxycommand nc -X 5 %h %p\nport 23\n", 23, Some("the connection uses ProxyCommand"));
     }
 
     #[test]
     fn detects_settings_that_prevent_probing() {
         for (setting, name) in [("bindaddress 10.0.0.9", "BindAddress"), ("bindinterface ib0", "BindInterface")] {
-            check(setting, 22, Some(&format!("{name} requires ssh to connect by itself")));
+            assert_parsed_config(setting, 22, Some(&format!("{name} requires ssh to connect by itself")));
         }
         for value in ["true", "always", "yes"] {
             let text = format!("canonicalizehostname {value}");
-            check(&text, 22, Some("CanonicalizeHostname requires ssh to connect by itself"));
+            assert_parsed_config(&text, 22, Some("CanonicalizeHostname requires ssh to connect by itself"));
         }
-        check("port 22\ncanonicalizehostname false\nbindaddress none\n", 22, None);
+        assert_parsed_config("port 22\ncanonicalizehostname false\nbindaddress none\n", 22, None);
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("master");
         let text = format!("port 22\ncontrolpath {}\n", path.display());
-        check(&text, 22, None);
+        assert_parsed_config(&text, 22, None);
         let _master = std::os::unix::net::UnixListener::bind(&path).unwrap();
-        check(&text, 22, Some("ssh reuses an existing connection (ControlPath)"));
+        assert_parsed_config(&text, 22, Some("ssh reuses an existing connection (ControlPath)"));
     }
 
     #[test]
@@ -207,15 +207,15 @@ mod tests {
     #[test]
     fn invalid_port_defaults_to_22() {
         for text in ["", "-G -- node1", "port", "portable 7"] {
-            check(text, 22, Some("ssh -G printed no configuration"));
+            assert_parsed_config(text, 22, Some("ssh -G printed no configuration"));
         }
         for text in ["port x", "port 70000", "port 0"] {
-            check(text, 22, None);
+            assert_parsed_config(text, 22, None);
         }
     }
 
     #[test]
-    fn failed_ssh_prevents_probing() {
+    fn probing_is_disabled_if_ssh_config_query_fails() {
         let effective = EffectiveConfig::for_destination(OsStr::new("false"), &[], "node1");
         assert_eq!(effective.no_probe_reason.as_deref(), Some("ssh -G failed"));
         let effective = EffectiveConfig::for_destination(OsStr::new("/nonexistent/ssh"), &[], "node1");

@@ -1,11 +1,16 @@
 //! Tells the user when agent or X11 forwarding is withheld from a host.
 
-use super::command::{Login, passthrough_args};
+use super::command::{LoginSettings, passthrough_args};
 use crate::cli::console::Console;
 use crate::model::HostView;
 
 /// Reports the `keywords` that were set to `no`, except those that the command line enables, because it takes precedence.
-pub(crate) fn report_disabled_forwardings(keywords: &[&str], login: &Login, host: &HostView, console: &Console) {
+pub(crate) fn report_disabled_forwardings(
+    keywords: &[&str],
+    login: &LoginSettings,
+    host: &HostView,
+    console: &Console,
+) {
     let args = passthrough_args(&login.options);
     let is_requested = |keyword: &str| args.iter().filter_map(|arg| arg.to_str()).any(|arg| sets(arg, keyword));
     let disabled: Vec<&str> = keywords.iter().copied().filter(|keyword| !is_requested(keyword)).collect();

@@ -19,7 +19,7 @@ use crate::os::net::handover;
 use crate::os::net::probe::{self, ProbeTarget};
 
 /// Shells that read no startup file with `-c`, and so print nothing.
-const QUIET_SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "posh", "yash"];
+const SILENT_SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "posh", "yash"];
 
 /// Time allowed for other shells to start. A slower one would delay every login.
 const SHELL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,26 +31,26 @@ const MAX_OUTPUT_BYTES: u64 = 1 << 10;
 const DEFAULT_SHELL: &str = "/bin/sh";
 
 /// A channel for passing one connection to ssh.
-pub(crate) struct Handover {
-    sender: handover::KeeperHandle,
+pub(crate) struct SocketHandover {
+    sender: handover::ConnectionKeeperHandle,
     launcher_shell: Child,
     program: String,
 }
 
-impl Handover {
+impl SocketHandover {
     /// Starts the helper, or returns why a handover is not possible.
     pub fn prepare() -> Result<Self, String> {
         let program = proxy_safe_executable().ok_or("peermon's path cannot be used in a ProxyCommand")?;
         let shell =
             PathBuf::from(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or(DEFAULT_SHELL.into()));
-        if !is_quiet(&shell, &program) {
+        if !is_shell_silent(&shell, &program) {
             return Err(format!("{} prints output at startup", shell.display()));
         }
         Self::start(program).map_err(|error| format!("cannot pass a connection to ssh ({error})"))
     }
 
     fn start(program: String) -> io::Result<Self> {
-        let (sender, listener) = handover::KeeperHandle::new()?;
+        let (sender, listener) = handover::ConnectionKeeperHandle::new()?;
         // The shell exits at once, so the helper is not a child of ssh. Its own process group shields it from Ctrl-C.
         let launcher_shell = Command::new(DEFAULT_SHELL)
             .args(["-c", "\"$0\" ssh-config keep &", &program])
@@ -73,7 +73,7 @@ impl Handover {
     }
 }
 
-impl Drop for Handover {
+impl Drop for SocketHandover {
     /// Reaps the shell, which ssh would leave as a zombie.
     fn drop(&mut self) {
         let _ = self.launcher_shell.wait();
@@ -94,9 +94,9 @@ fn proxy_safe_executable() -> Option<String> {
 }
 
 /// Whether `shell` adds no output of its own to a ProxyCommand.
-fn is_quiet(shell: &Path, program: &str) -> bool {
+fn is_shell_silent(shell: &Path, program: &str) -> bool {
     let name = shell.file_name().and_then(OsStr::to_str).unwrap_or_default();
-    if QUIET_SHELLS.contains(&name) && !(name == "bash" && bash_reads_startup_file()) {
+    if SILENT_SHELLS.contains(&name) && !(name == "bash" && bash_reads_startup_file()) {
         return shell.exists();
     }
     run_as_proxy_command(shell, &format!("exec '{program}' --version")).is_some_and(|output| output == version_line())
@@ -138,14 +138,14 @@ fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
 }
 
 /// `peermon ssh-config keep`: keeps a connection open until ssh takes it.
-pub(crate) fn keep() -> Result<Exit, Failure> {
+pub(crate) fn run_socket_keeper() -> Result<Exit, Failure> {
     // There is no stderr here. After a failure, `take` opens a new connection.
-    let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::run_keeper);
+    let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::run_connection_keeper);
     Ok(if result.is_ok() { Exit::Success } else { Exit::Failed })
 }
 
 /// `peermon ssh-config take`: passes the named connection, or a new one, to ssh.
-pub(crate) fn take(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
+pub(crate) fn pass_socket_to_ssh(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
     let ssh = io::stdout();
     if handover::forward_from_keeper(name, ssh.as_fd()).is_ok() {
         return Ok(Exit::Success);
@@ -172,19 +172,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn detects_noisy_shells() {
+    fn detects_shells_that_print_at_startup() {
         let dir = tempfile::tempdir().unwrap();
         let is_quiet_script = |text: &str| {
             let path = dir.path().join("fish");
             std::fs::write(&path, text).unwrap();
             std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-            is_quiet(&path, "/bin/peermon")
+            is_shell_silent(&path, "/bin/peermon")
         };
         let version = version_line();
         assert!(is_quiet_script(&format!("#!/bin/sh\nprintf '{version}'\n")));
         assert!(!is_quiet_script(&format!("#!/bin/sh\necho hello\nprintf '{version}'\n")));
         assert!(!is_quiet_script("#!/bin/sh\nexec cat\n"), "a shell that waits for input times out");
         assert!(!is_quiet_script("#!/bin/sh\necho 'This account is not available.'\nexit 1\n"));
-        assert!(is_quiet(Path::new("/bin/sh"), "/bin/peermon") && !is_quiet(Path::new("/nonexistent/sh"), ""));
+        assert!(
+            is_shell_silent(Path::new("/bin/sh"), "/bin/peermon") && !is_shell_silent(Path::new("/nonexistent/sh"), "")
+        );
     }
 }

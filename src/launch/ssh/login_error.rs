@@ -4,7 +4,7 @@ use std::env;
 use std::os::unix::net::UnixStream;
 
 /// Messages about the network or a busy sshd, which may well be gone at the next attempt.
-const NETWORK_MESSAGES: [&str; 13] = [
+const NETWORK_ERROR_MESSAGES: [&str; 13] = [
     "Connection refused",
     "Connection reset",
     "timed out",
@@ -36,7 +36,7 @@ pub(crate) enum LoginError {
 impl LoginError {
     pub fn from_messages(messages: &str) -> Self {
         let contains = |text| messages.contains(text);
-        let network_line = messages.lines().find(|line| NETWORK_MESSAGES.iter().any(|text| line.contains(text)));
+        let network_line = messages.lines().find(|line| NETWORK_ERROR_MESSAGES.iter().any(|text| line.contains(text)));
         if contains("IDENTIFICATION HAS CHANGED") || contains("REVOKED HOST KEY") {
             Self::ChangedHostKey
         } else if contains("Host key verification failed") {
@@ -62,9 +62,11 @@ impl LoginError {
             Self::ChangedHostKey => {
                 format!("the host key of {host} has changed; ask the administrator, then run 'ssh-keygen -R {host}'")
             }
-            Self::Denied if has_lost_agent() => "your ssh agent is gone: a forwarded agent ends with the login that \
+            Self::Denied if is_ssh_agent_unreachable() => {
+                "your ssh agent is gone: a forwarded agent ends with the login that \
                 forwarded it; for unattended jobs, create a key on this host"
-                .to_owned(),
+                    .to_owned()
+            }
             Self::Denied if !could_prompt => {
                 format!(
                     "ssh cannot ask for a password here, so it needs a key or an agent; {prepare} to check all hosts"
@@ -76,7 +78,7 @@ impl LoginError {
     }
 }
 
-fn has_lost_agent() -> bool {
+fn is_ssh_agent_unreachable() -> bool {
     env::var_os("SSH_AUTH_SOCK").is_some_and(|socket| !socket.is_empty() && UnixStream::connect(socket).is_err())
 }
 
@@ -85,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_take_precedence_over_network_errors() {
+    fn login_refusals_take_precedence_over_network_errors() {
         for (messages, expected) in [
             ("Host key verification failed.\r\n", LoginError::UnknownHostKey),
             (

@@ -4,12 +4,12 @@ use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::command::{Login, passthrough_args};
+use super::command::{LoginSettings, passthrough_args};
 use super::effective::{AddressFamily, EffectiveConfig};
-use crate::cli::render::names::Naming;
+use crate::cli::render::names::HostNamingMode;
 use crate::model::HostView;
 use crate::os::net::probe::ProbeTarget;
-use crate::os::net::resolver::Lookup;
+use crate::os::net::resolver::PendingNameLookups;
 
 /// If a name does not resolve within this time, the host's advertised address is used.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
@@ -36,12 +36,12 @@ pub(crate) struct Route {
 impl Route {
     /// Uses the name if it resolves to an advertised address or ssh_config maps it. Otherwise uses the address, with
     /// the name as host key alias.
-    pub fn resolve(login: &Login, host: &HostView) -> Self {
+    pub fn resolve(login: &LoginSettings, host: &HostView) -> Self {
         let name = host.name.as_str();
-        if login.naming == Naming::Addresses {
+        if login.naming == HostNamingMode::Addresses {
             return Self::by_address(login, host);
         }
-        let lookup = Lookup::start([name]);
+        let lookup = PendingNameLookups::start([name]);
         let effective = EffectiveConfig::for_destination(
             &login.program,
             &passthrough_args(&login.options),
@@ -50,7 +50,8 @@ impl Route {
         match effective.hostname.clone().filter(|hostname| !hostname.eq_ignore_ascii_case(name)) {
             Some(hostname) => {
                 let literal = hostname.parse().ok().map(|address: IpAddr| vec![address.to_canonical()]);
-                let addresses = literal.unwrap_or_else(|| Lookup::start([hostname]).addresses(LOOKUP_TIMEOUT));
+                let addresses =
+                    literal.unwrap_or_else(|| PendingNameLookups::start([hostname]).addresses(LOOKUP_TIMEOUT));
                 Self::from_config(login, name, effective, addresses)
             }
             None => Self::by_name(login, host, effective, lookup.addresses(LOOKUP_TIMEOUT)),
@@ -58,16 +59,16 @@ impl Route {
     }
 
     /// The route without a probe. It skips `ssh -G` if the name resolves to the host.
-    pub fn unprobed(login: &Login, host: &HostView) -> Self {
+    pub fn without_probing(login: &LoginSettings, host: &HostView) -> Self {
         let name = host.name.as_str();
         let is_advertised = |address: &IpAddr| host.addresses.contains(address);
-        if login.naming == Naming::Addresses
-            || Lookup::start([name]).addresses(LOOKUP_TIMEOUT).iter().any(is_advertised)
+        if login.naming == HostNamingMode::Addresses
+            || PendingNameLookups::start([name]).addresses(LOOKUP_TIMEOUT).iter().any(is_advertised)
         {
             let options =
-                if login.naming == Naming::Addresses { vec!["-o".into(), key_alias(name)] } else { Vec::new() };
+                if login.naming == HostNamingMode::Addresses { vec!["-o".into(), key_alias(name)] } else { Vec::new() };
             let destination =
-                if login.naming == Naming::Addresses { host.address.to_string() } else { name.to_owned() };
+                if login.naming == HostNamingMode::Addresses { host.address.to_string() } else { name.to_owned() };
             let destination = with_user(login, &destination);
             let (forwardings, probe_addresses) = (Vec::new(), Ok(Vec::new()));
             return Self {
@@ -94,7 +95,7 @@ impl Route {
         }
     }
 
-    fn by_address(login: &Login, host: &HostView) -> Self {
+    fn by_address(login: &LoginSettings, host: &HostView) -> Self {
         let mut options = passthrough_args(&login.options);
         options.extend(["-o".into(), key_alias(host.name.as_str())]);
         let destination = host.address.to_string();
@@ -105,7 +106,7 @@ impl Route {
         Self { options: vec!["-o".into(), key_alias(host.name.as_str())], ..route }
     }
 
-    fn by_name(login: &Login, host: &HostView, effective: EffectiveConfig, resolved: Vec<IpAddr>) -> Self {
+    fn by_name(login: &LoginSettings, host: &HostView, effective: EffectiveConfig, resolved: Vec<IpAddr>) -> Self {
         let name = host.name.as_str();
         let advertised: Vec<IpAddr> = resolved.into_iter().filter(|address| host.addresses.contains(address)).collect();
         if !advertised.is_empty() {
@@ -126,7 +127,12 @@ impl Route {
         }
     }
 
-    fn from_config(login: &Login, destination: &str, effective: EffectiveConfig, addresses: Vec<IpAddr>) -> Self {
+    fn from_config(
+        login: &LoginSettings,
+        destination: &str,
+        effective: EffectiveConfig,
+        addresses: Vec<IpAddr>,
+    ) -> Self {
         let EffectiveConfig { port, family, keep_alive, no_probe_reason, .. } = effective;
         let addresses = addresses.into_iter().filter(|address| family.contains(address)).collect();
         let no_probe_reason = no_probe_reason.or_else(|| conflicting_option(login));
@@ -148,7 +154,7 @@ pub(crate) fn address_of(host: &HostView, family: AddressFamily) -> Option<IpAdd
 }
 
 /// Finds options that rule out a handover: -J conflicts with ProxyCommand, and -O, -G, -Q and -V do not connect.
-fn conflicting_option(login: &Login) -> Option<String> {
+fn conflicting_option(login: &LoginSettings) -> Option<String> {
     let is_non_connecting = |arg: &OsString| {
         ["-O", "-G", "-Q", "-V"].iter().any(|option| arg.as_encoded_bytes().starts_with(option.as_bytes()))
     };
@@ -161,6 +167,6 @@ fn key_alias(name: &str) -> OsString {
     format!("HostKeyAlias={name}").into()
 }
 
-fn with_user(login: &Login, destination: &str) -> String {
+fn with_user(login: &LoginSettings, destination: &str) -> String {
     login.user.as_ref().map_or_else(|| destination.to_owned(), |user| format!("{user}@{destination}"))
 }

@@ -171,7 +171,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the first `known_count` elements of an array with `read`, and skips any that newer versions have appended.
-    pub fn row<T>(
+    pub fn extensible_array<T>(
         &mut self,
         known_count: usize,
         read: impl FnOnce(&mut Self) -> Result<T, CborError>,
@@ -280,7 +280,7 @@ impl<'a> Reader<'a> {
 fn canonical_header_len(header: Header) -> Option<usize> {
     match header {
         Header::Positive(number) | Header::Negative(number) => Some(number_len(number)),
-        Header::Bytes(Some(len)) | Header::Text(Some(len)) | Header::Array(Some(len)) => Some(head_len(len)),
+        Header::Bytes(Some(len)) | Header::Text(Some(len)) | Header::Array(Some(len)) => Some(header_len(len)),
         Header::Simple(simple::FALSE | simple::TRUE | simple::NULL) => Some(1),
         Header::Bytes(None)
         | Header::Text(None)
@@ -294,7 +294,7 @@ fn canonical_header_len(header: Header) -> Option<usize> {
 }
 
 /// The length of the head of a string or array of this length.
-pub(crate) fn head_len(len: usize) -> usize {
+pub(crate) fn header_len(len: usize) -> usize {
     number_len(len as u64)
 }
 
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check_item(text: &str, accepted: bool) {
+    fn assert_item_validity(text: &str, accepted: bool) {
         let bytes = hex(text);
         let outcome = Reader::new(&bytes).remainder();
         assert_eq!(outcome.is_ok(), accepted, "{text}");
@@ -324,26 +324,26 @@ mod tests {
     #[test]
     fn only_shortest_encoding_is_accepted() {
         for shortest in ["17", "18 18", "19 0100", "1a 00010000", "1b 0000000100000000", "37", "38 18"] {
-            check_item(shortest, true);
+            assert_item_validity(shortest, true);
         }
         for longer in
             ["18 17", "19 00ff", "1a 0000ffff", "1b 00000000ffffffff", "38 17", "58 01 61", "78 01 61", "98 01 00"]
         {
-            check_item(longer, false);
+            assert_item_validity(longer, false);
         }
     }
 
     #[test]
     fn rejects_maps_tags_floats_and_indefinite_lengths() {
         for accepted in ["f4", "f5", "f6", "43 616263", "63 616263", "83 00 f6 40", "80"] {
-            check_item(accepted, true);
+            assert_item_validity(accepted, true);
         }
         let floats = ["f9 0000", "f9 7e00", "fa 7fc00000", "fb 7ff8000000000000"];
         let indefinite = ["5f 41 61 ff", "7f 61 61 ff", "9f 00 ff", "bf ff", "ff"];
         let simple = ["f7", "e0", "f8 18", "f8 14", "f8 ff"];
         let other = ["a0", "a1 00 00", "c0 00", "c2 41 01", "1c", "1f", "fc", "62 ff ff", "61 80"];
         for rejected in [floats.as_slice(), &indefinite, &simple, &other].concat() {
-            check_item(rejected, false);
+            assert_item_validity(rejected, false);
         }
     }
 
@@ -352,15 +352,15 @@ mod tests {
         for truncated in
             ["18", "19 01", "42 00", "62 61", "82 00", "9b ffffffffffffffff", "5b ffffffffffffffff", "81 81 81"]
         {
-            check_item(truncated, false);
+            assert_item_validity(truncated, false);
         }
     }
 
     #[test]
     fn array_nesting_is_limited_to_four() {
-        check_item("81 81 81 81 00", true);
-        check_item("81 81 81 81 80", false);
-        check_item(&"81".repeat(1_000), false);
+        assert_item_validity("81 81 81 81 00", true);
+        assert_item_validity("81 81 81 81 80", false);
+        assert_item_validity(&"81".repeat(1_000), false);
     }
 
     #[test]

@@ -6,7 +6,7 @@ mod canonical;
 pub mod limits;
 mod values;
 
-pub(crate) use canonical::{CborError, Reader, Writer, head_len};
+pub(crate) use canonical::{CborError, Reader, Writer, header_len};
 pub(crate) use values::check_unique;
 
 /// Decodes hexadecimal digits, ignoring white space.

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_units() {
+    fn parses_durations_with_unit_suffixes() {
         for (text, seconds) in
             [("30", 30), ("30M", 1800), ("30min", 1800), ("2H", 7200), ("1.5d", 129_600), ("2000ms", 2)]
         {
@@ -67,7 +67,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded_config())]
+        #![proptest_config(crate::model::parse::seeded_proptest_config())]
 
         #[test]
         fn compound_duration_sums_its_parts(

@@ -14,7 +14,7 @@ use super::ValueError;
 pub const HOSTS_MAX: usize = 10_000;
 
 /// The longest expanded entry: a user, a DNS name and a port.
-const ENTRY_MAX: usize = 512;
+const ENTRY_LEN_MAX: usize = 512;
 
 /// A host list whose entries have been parsed as `T`. Use it as the type of a command-line argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
     while !rest.is_empty() {
         let (parts, remainder) = match rest.strip_prefix('[') {
             Some(bracketed) => {
-                let (inside, remainder) = bracketed.split_once(']').ok_or_else(|| malformed(entry))?;
+                let (inside, remainder) = bracketed.split_once(']').ok_or_else(|| malformed_entry_error(entry))?;
                 (
                     if inside.contains(':') { vec![format!("[{inside}]")] } else { expand_numbers(inside, entry)? },
                     remainder,
@@ -83,7 +83,7 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
         if names.len() * parts.len() > HOSTS_MAX {
             return Err(too_many_hosts(entry));
         }
-        if longest(&names) + longest(&parts) > ENTRY_MAX {
+        if longest(&names) + longest(&parts) > ENTRY_LEN_MAX {
             return Err(ValueError::with_problem(entry, "is too long for a host name"));
         }
         names = names.iter().flat_map(|name| parts.iter().map(move |part| format!("{name}{part}"))).collect();
@@ -125,15 +125,15 @@ fn expand_numbers(list: &str, entry: &str) -> Result<Vec<String>, ValueError> {
 /// Parses `1-3,07-10`. The first number of a range gives the width.
 pub(super) fn parse_ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, ValueError> {
     let number = |text: &str| {
-        let is_decimal = text.len() <= ENTRY_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse::<u64>().ok().filter(|_| is_decimal).ok_or_else(|| malformed(entry))
+        let is_decimal = text.len() <= ENTRY_LEN_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
+        text.parse::<u64>().ok().filter(|_| is_decimal).ok_or_else(|| malformed_entry_error(entry))
     };
     let (mut ranges, mut count) = (Vec::new(), 0);
     for range in list.split(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         let width = first.trim().len();
         let (first, last) = (number(first.trim())?, number(last.trim())?);
-        if last.checked_sub(first).ok_or_else(|| malformed(entry))? >= (HOSTS_MAX - count) as u64 {
+        if last.checked_sub(first).ok_or_else(|| malformed_entry_error(entry))? >= (HOSTS_MAX - count) as u64 {
             return Err(too_many_hosts(entry));
         }
         let range = NumberRange { values: first..=last, width };
@@ -143,7 +143,7 @@ pub(super) fn parse_ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, 
     Ok(ranges)
 }
 
-fn malformed(entry: &str) -> ValueError {
+fn malformed_entry_error(entry: &str) -> ValueError {
     ValueError::expected(entry, "a valid host range (such as node[1-3,7])")
 }
 
@@ -154,7 +154,7 @@ pub(super) fn too_many_hosts(text: &str) -> ValueError {
 /// Compares names with their numbers by value, so that node2 sorts before node10. Letter case only breaks ties.
 #[must_use]
 pub fn natural_order(left: &str, right: &str) -> Ordering {
-    fn runs(text: &str) -> impl Iterator<Item = (u8, usize, &[u8])> {
+    fn digit_and_text_runs(text: &str) -> impl Iterator<Item = (u8, usize, &[u8])> {
         text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit()).map(|run| {
             if !run[0].is_ascii_digit() {
                 return (run[0].to_ascii_lowercase(), 0, &run[..0]);
@@ -163,7 +163,7 @@ pub fn natural_order(left: &str, right: &str) -> Ordering {
             (b'0', digits.len(), digits)
         })
     }
-    runs(left).cmp(runs(right)).then_with(|| left.cmp(right))
+    digit_and_text_runs(left).cmp(digit_and_text_runs(right)).then_with(|| left.cmp(right))
 }
 
 #[cfg(test)]
@@ -206,10 +206,10 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded_config())]
+        #![proptest_config(crate::model::parse::seeded_proptest_config())]
 
         #[test]
-        fn range_expands_to_listed_names(first in 0..120_u32, extra in 0..20_u32, width in 0..4_usize, separator in "[, \n\t]{1,3}") {
+        fn range_expands_to_one_name_per_number(first in 0..120_u32, extra in 0..20_u32, width in 0..4_usize, separator in "[, \n\t]{1,3}") {
             let last = first + extra;
             let names: Vec<String> = (first..=last).map(|number| format!("n{number:0width$}")).collect();
             prop_assert!(names.is_sorted_by(|a, b| natural_order(a, b).is_lt()));

@@ -12,7 +12,7 @@ pub mod text;
 pub mod time;
 
 /// Characters of the input that an error message repeats: enough to recognise it, however long it is.
-const EXCERPT_MAX: usize = 80;
+const EXCERPT_LEN_MAX: usize = 80;
 
 /// Why a value was rejected, as a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,7 +39,7 @@ impl ValueError {
 /// The start of `text` with control characters escaped, for quoting in a message.
 #[must_use]
 pub fn excerpt(text: &str) -> String {
-    match text.char_indices().nth(EXCERPT_MAX) {
+    match text.char_indices().nth(EXCERPT_LEN_MAX) {
         Some((end, _)) => format!("{}...", text[..end].escape_debug()),
         None => text.escape_debug().to_string(),
     }
@@ -63,6 +63,6 @@ pub fn number(text: &str) -> Option<f64> {
 
 /// Property tests use a fixed seed, so that a failure can be reproduced.
 #[cfg(test)]
-fn seeded_config() -> proptest::test_runner::Config {
+fn seeded_proptest_config() -> proptest::test_runner::Config {
     proptest::test_runner::Config { rng_seed: proptest::test_runner::RngSeed::Fixed(1288), ..Default::default() }
 }

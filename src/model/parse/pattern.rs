@@ -12,7 +12,7 @@ use super::hostlist::{self, HOSTS_MAX, NumberRange};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern {
     /// Each list of numbers, with the shell pattern that precedes it.
-    numbered: Box<[(glob::Pattern, Vec<NumberRange>)]>,
+    globs_with_ranges: Box<[(glob::Pattern, Vec<NumberRange>)]>,
     rest: Box<glob::Pattern>,
 }
 
@@ -23,7 +23,7 @@ impl Pattern {
         let text = text.to_lowercase();
         // The offsets at which the next part of the pattern can begin.
         let mut starts = BTreeSet::from([0]);
-        for (prefix, ranges) in &self.numbered {
+        for (prefix, ranges) in &self.globs_with_ranges {
             let is_match = |number: &Range<usize>| {
                 ranges.iter().any(|range| range.contains(&text[number.clone()]))
                     && starts.range(..=number.start).any(|start| prefix.matches(&text[*start..number.start]))
@@ -53,7 +53,7 @@ impl FromStr for Pattern {
             glob::Pattern::new(glob)
                 .map_err(|_| ValueError::expected(text, "a valid pattern (such as gpu* or node[1-4])"))
         };
-        let (mut numbered, mut glob, mut hosts) = (Vec::new(), String::new(), 1);
+        let (mut globs_with_ranges, mut glob, mut hosts) = (Vec::new(), String::new(), 1);
         for piece in String::from_iter(chars).split_inclusive(']') {
             let brackets = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
             let Some((prefix, inside)) = brackets.filter(|(_, inside)| is_number_list(inside)) else {
@@ -65,9 +65,9 @@ impl FromStr for Pattern {
             if hosts > HOSTS_MAX {
                 return Err(hostlist::too_many_hosts(text));
             }
-            numbered.push((compile(&(std::mem::take(&mut glob) + prefix))?, ranges));
+            globs_with_ranges.push((compile(&(std::mem::take(&mut glob) + prefix))?, ranges));
         }
-        Ok(Self { numbered: numbered.into(), rest: compile(&glob)?.into() })
+        Ok(Self { globs_with_ranges: globs_with_ranges.into(), rest: compile(&glob)?.into() })
     }
 }
 
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn matches_like_a_shell() {
+    fn patterns_match_like_shell_globs() {
         for (pattern, matching, non_matching) in [
             ("node[1-2]", "NODE2", "node12"),
             ("node[13]", "node3", "node13"),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn range_is_not_expanded() {
+    fn pattern_size_does_not_grow_with_its_numeric_range() {
         let size = |pattern: &str| format!("{:?}", pattern.parse::<Pattern>().unwrap()).len();
         assert_eq!(size("n[1-9999]"), size("n[1-1000]"));
     }

@@ -9,10 +9,10 @@ const PREFIXES: [&str; 5] = ["K", "M", "G", "T", "P"];
 const BYTES_MAX: f64 = 9e18;
 
 /// A smaller amount of memory without a unit is almost certainly missing its unit.
-const BARE_MEMORY_MIN: f64 = 1_048_576.0;
+const UNITLESS_MEMORY_BYTES_MIN: f64 = 1_048_576.0;
 
 /// From here up, a number without a unit was more likely meant as MiB than as GiB.
-const LIKELY_MIB_MIN: f64 = 1000.0;
+const SUGGEST_MIB_THRESHOLD: f64 = 1000.0;
 
 /// Parses a size in bytes. A number without a unit is bytes.
 pub fn bytes(text: &str) -> Result<u64, ValueError> {
@@ -32,10 +32,10 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
 }
 
 /// Parses an amount of memory or disk space: like [`bytes`], but rejects a non-zero number below 1 MiB that has no unit.
-pub fn memory(text: &str) -> Result<u64, ValueError> {
+pub fn parse_memory(text: &str) -> Result<u64, ValueError> {
     match number(text) {
-        Some(bare) if bare > 0.0 && bare < BARE_MEMORY_MIN => {
-            let unit = if bare < LIKELY_MIB_MIN { 'G' } else { 'M' };
+        Some(bare) if bare > 0.0 && bare < UNITLESS_MEMORY_BYTES_MIN => {
+            let unit = if bare < SUGGEST_MIB_THRESHOLD { 'G' } else { 'M' };
             Err(ValueError::with_problem(
                 text,
                 format_args!("has no unit; did you mean {}{unit}?", excerpt(text.trim())),
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_units() {
+    fn parses_sizes_with_unit_suffixes() {
         for (text, expected) in
             [("0", 0), ("1000", 1000), ("512m", 512 << 20), ("1.5 KiB", 1536), ("1e9", 1_000_000_000)]
         {
@@ -73,25 +73,25 @@ mod tests {
     }
 
     #[test]
-    fn small_memory_needs_a_unit() {
+    fn small_memory_size_without_unit_is_rejected() {
         for (text, suggestion) in [("32", "32G"), ("0.5", "0.5G"), ("16000", "16000M")] {
-            assert!(memory(text).unwrap_err().to_string().ends_with(&format!("did you mean {suggestion}?")));
+            assert!(parse_memory(text).unwrap_err().to_string().ends_with(&format!("did you mean {suggestion}?")));
         }
-        assert_eq!(["0", "32B", "1048576"].map(memory), [Ok(0), Ok(32), Ok(1 << 20)]);
+        assert_eq!(["0", "32B", "1048576"].map(parse_memory), [Ok(0), Ok(32), Ok(1 << 20)]);
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded_config())]
+        #![proptest_config(crate::model::parse::seeded_proptest_config())]
 
         #[test]
         fn accepts_any_unit_spelling(count in 0..8000_u64, power in 1..=4_usize, lower: bool, space in " {0,2}", suffix in "[iI]?[bB]?") {
             let prefix = if lower { PREFIXES[power - 1].to_lowercase() } else { PREFIXES[power - 1].to_owned() };
-            prop_assert_eq!(memory(&format!("{space}{count}{space}{prefix}{suffix}{space}")), Ok(count << (10 * power)));
+            prop_assert_eq!(parse_memory(&format!("{space}{count}{space}{prefix}{suffix}{space}")), Ok(count << (10 * power)));
         }
 
         #[test]
-        fn exact_format_round_trips(count in 0..1_u64 << 20, shift in 0..42) {
-            prop_assert_eq!(memory(&format_exact(count << shift)), Ok(count << shift));
+        fn exactly_formatted_size_parses_to_the_same_value(count in 0..1_u64 << 20, shift in 0..42) {
+            prop_assert_eq!(parse_memory(&format_exact(count << shift)), Ok(count << shift));
         }
 
         #[test]

@@ -54,7 +54,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded_config())]
+        #![proptest_config(crate::model::parse::seeded_proptest_config())]
 
         #[test]
         fn decodes_any_encoding_and_line_ending(text in "[a-z#][a-z \u{fc}\u{4e2d}\u{1f600}\n]{0,30}", bom in "\u{feff}?", line_ending in "\n|\r\n|\r") {

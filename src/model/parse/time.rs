@@ -18,8 +18,8 @@ enum Direction {
 }
 
 /// Parses a time after `now`. A time of day or a weekday means its next occurrence.
-pub fn future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
-    let times = candidates(text, now, Direction::Future)
+pub fn parse_future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
+    let times = candidate_times(text, now, Direction::Future)
         .ok_or_else(|| invalid(text, "a time (such as 2h, 18:00, 'tomorrow 08:00' or YYYY-MM-DD)"))?;
     times
         .into_iter()
@@ -29,8 +29,8 @@ pub fn future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
 }
 
 /// Parses a time no later than `now`. A time of day or a weekday means its latest occurrence.
-pub fn past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
-    let times = candidates(text, now, Direction::Past)
+pub fn parse_past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
+    let times = candidate_times(text, now, Direction::Past)
         .ok_or_else(|| invalid(text, "a time (such as 2h, 03:10, 'yesterday 22:00' or YYYY-MM-DDTHH:MM)"))?;
     let latest = times.into_iter().filter(|time| *time <= now.timestamp()).max();
     latest.ok_or_else(|| ValueError::with_problem(text, "is in the future"))
@@ -47,14 +47,14 @@ fn invalid(text: &str, expected: &str) -> ValueError {
 }
 
 /// Every instant near `now` that `text` can mean; `None` if it is not a time.
-fn candidates(text: &str, now: &Zoned, direction: Direction) -> Option<Vec<Timestamp>> {
+fn candidate_times(text: &str, now: &Zoned, direction: Direction) -> Option<Vec<Timestamp>> {
     let text = text.trim().to_ascii_lowercase();
     if text == "now" {
         return Some(vec![now.timestamp()]);
     }
     let epoch = || Timestamp::from_second(text.strip_prefix('@')?.parse().ok()?).ok();
     let with_offset = || text.to_ascii_uppercase().replace(" +", "+").replace(" -", "-").parse().ok();
-    match relative(&text, now.timestamp(), direction).or_else(epoch).or_else(with_offset) {
+    match parse_relative(&text, now.timestamp(), direction).or_else(epoch).or_else(with_offset) {
         Some(time) => Some(vec![time]),
         None => match text.strip_suffix('z').or_else(|| text.strip_suffix("utc")) {
             Some(text) => calendar_times(text, &now.with_time_zone(TimeZone::UTC)),
@@ -64,7 +64,7 @@ fn candidates(text: &str, now: &Zoned, direction: Direction) -> Option<Vec<Times
 }
 
 /// `2h`, `in 2h`, `now+2h`, `2h ago`, `-2h`. A bare number could be seconds or an hour of the day, so it is rejected.
-fn relative(text: &str, now: Timestamp, direction: Direction) -> Option<Timestamp> {
+fn parse_relative(text: &str, now: Timestamp, direction: Direction) -> Option<Timestamp> {
     let text = text.strip_prefix("now").unwrap_or(text).trim_start();
     let earlier = text.strip_prefix('-').or_else(|| text.strip_suffix("ago")).map(|text| (text, Direction::Past));
     let later = text.strip_prefix('+').or_else(|| text.strip_prefix("in ")).map(|text| (text, Direction::Future));
@@ -164,41 +164,41 @@ mod tests {
             (&["saturday"], "04-02T22:00"),
         ] {
             for text in texts {
-                assert_eq!(future(text, &saturday), Ok(zoned(expected).timestamp()), "{text}");
+                assert_eq!(parse_future(text, &saturday), Ok(zoned(expected).timestamp()), "{text}");
             }
         }
-        assert_eq!(future("08:00", &zoned("10-30T20:00")), Ok(zoned("10-31T07:00").timestamp()));
+        assert_eq!(parse_future("08:00", &zoned("10-30T20:00")), Ok(zoned("10-31T07:00").timestamp()));
     }
 
     #[test]
-    fn repeated_hour_resolves_to_nearest_instant() {
-        assert_eq!(future("02:30", &zoned("10-31T00:45")), Ok(zoned("10-31T01:30").timestamp()));
-        assert_eq!(past("02:30", &zoned("10-31T01:15")), Ok(zoned("10-31T00:30").timestamp()));
+    fn ambiguous_dst_hour_resolves_to_nearest_instant() {
+        assert_eq!(parse_future("02:30", &zoned("10-31T00:45")), Ok(zoned("10-31T01:30").timestamp()));
+        assert_eq!(parse_past("02:30", &zoned("10-31T01:15")), Ok(zoned("10-31T00:30").timestamp()));
     }
 
     #[test]
-    fn explicit_dates_are_never_moved() {
+    fn explicit_date_is_not_shifted_to_another_day() {
         let now = zoned("06-01T12:00");
         for text in ["2027-06-01 09:00", "today 09:00", "2h ago"] {
-            assert!(future(text, &now).unwrap_err().to_string().contains("in the past"), "{text}");
+            assert!(parse_future(text, &now).unwrap_err().to_string().contains("in the past"), "{text}");
         }
-        assert!(past("2027-06-01 18:00", &now).unwrap_err().to_string().contains("in the future"));
-        assert_eq!(past("18:00", &now), Ok(zoned("05-31T16:00").timestamp()));
+        assert!(parse_past("2027-06-01 18:00", &now).unwrap_err().to_string().contains("in the future"));
+        assert_eq!(parse_past("18:00", &now), Ok(zoned("05-31T16:00").timestamp()));
         for text in ["", "z", "18", "25:00", "2027-02-30", "01/02/2028", "01-02-28", "2G", "soon", "99999999999d"] {
-            assert!(future(text, &now).is_err() && past(text, &now).is_err(), "{text}");
+            assert!(parse_future(text, &now).is_err() && parse_past(text, &now).is_err(), "{text}");
         }
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded_config())]
+        #![proptest_config(crate::model::parse::seeded_proptest_config())]
 
         #[test]
         fn printed_times_round_trip(change in prop::sample::select(vec!["03-28T01:00", "10-31T01:00"]), minutes in -1500..1500_i32) {
             let instant = (zoned(change).timestamp() + minutes.minutes()).to_zoned(berlin());
             for format in ["%Y-%m-%dT%H:%M", "%H:%M:%S", "%Y-%m-%dT%H:%M:%S%:z", "@%s"] {
                 let text = instant.strftime(format).to_string();
-                prop_assert_eq!(future(&text, &(&instant - 50.minutes())), Ok(instant.timestamp()), "{}", text);
-                prop_assert_eq!(past(&text, &(&instant + 50.minutes())), Ok(instant.timestamp()), "{}", text);
+                prop_assert_eq!(parse_future(&text, &(&instant - 50.minutes())), Ok(instant.timestamp()), "{}", text);
+                prop_assert_eq!(parse_past(&text, &(&instant + 50.minutes())), Ok(instant.timestamp()), "{}", text);
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::os::process::privileges::current_uid;
 /// [`io::ErrorKind::AlreadyExists`] if anything exists there. No failure, even a full disk, leaves a new file behind.
 pub fn create(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
     // Write a temporary file and hard-link it, which fails if the name exists.
-    let temporary = TempFile::with_secret(path, text, group)?;
+    let temporary = TempFile::create_with_secret(path, text, group)?;
     fs::hard_link(&temporary.path, path)?;
     drop(temporary);
     sync_parent_dir(path);
@@ -28,14 +28,14 @@ pub fn create_parent_dirs(path: &Path) -> io::Result<()> {
 
 /// Like [`create`], but replaces any existing file without keeping its permissions, which may be too wide.
 pub fn replace_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
-    let temporary = TempFile::with_secret(path, text, group)?;
+    let temporary = TempFile::create_with_secret(path, text, group)?;
     fs::rename(&temporary.path, path)?;
     sync_parent_dir(path);
     Ok(())
 }
 
 /// Longest chain of symbolic links that is followed, as in the kernel.
-const LINKS_MAX: usize = 40;
+const SYMLINK_DEPTH_MAX: usize = 40;
 
 /// Replaces the contents of `path` atomically: a crash leaves either the old or the new contents, and any failure the
 /// old. A file keeps its permissions. A symbolic link is kept and its target is replaced. A pipe, a device or an open
@@ -91,13 +91,13 @@ enum LinkTarget {
 /// Resolves `path`.
 fn resolve_links(path: &Path) -> io::Result<LinkTarget> {
     let mut target = path.to_owned();
-    for _ in 0..LINKS_MAX {
+    for _ in 0..SYMLINK_DEPTH_MAX {
         if let Some(descriptor) = descriptor_number(&target) {
             return Ok(LinkTarget::Descriptor { path: target, descriptor });
         }
         match fs::read_link(&target) {
             Ok(next) => {
-                check_link(&target)?;
+                check_symlink_is_trusted(&target)?;
                 target = parent_dir(&target).join(next);
             }
             Err(_) => return Ok(LinkTarget::File(target)),
@@ -116,7 +116,7 @@ fn descriptor_number(path: &Path) -> Option<u32> {
 
 /// Applies the kernel's protected_symlinks rule (proc(5)): refuses a link in a world-writable directory such as `/tmp`
 /// unless this user or the directory's owner owns it.
-fn check_link(link: &Path) -> io::Result<()> {
+fn check_symlink_is_trusted(link: &Path) -> io::Result<()> {
     const STICKY_WORLD_WRITABLE: u32 = 0o1002;
     let (link_metadata, dir) = (fs::symlink_metadata(link)?, fs::metadata(parent_dir(link))?);
     let is_world_writable = dir.mode() & STICKY_WORLD_WRITABLE == STICKY_WORLD_WRITABLE;
@@ -163,7 +163,7 @@ impl TempFile {
     }
 
     /// Creates it with `text`, accessible only to its owner and the given group.
-    fn with_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<Self> {
+    fn create_with_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<Self> {
         let temporary = Self::create_next_to(path)?;
         if let Some(group) = group {
             fchown(&temporary.file, None, Some(group))?;

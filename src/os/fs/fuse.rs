@@ -10,16 +10,16 @@ use std::process::{Command, Stdio};
 
 /// If `path` is on FUSE, waits until another process has read it. Returns whether it is on FUSE. This wait can be
 /// interrupted.
-pub fn trial_read_if_fuse(path: &Path) -> bool {
+pub fn wait_until_readable_if_fuse(path: &Path) -> bool {
     let on_fuse = fs::read("/proc/self/mountinfo").is_ok_and(|mounts| is_on_fuse(&mounts, path));
     if on_fuse {
-        trial_read(path);
+        wait_for_read_by_child(path);
     }
     on_fuse
 }
 
 /// Waits for a trial read regardless of the file system, which also covers symbolic links.
-pub fn trial_read(path: &Path) {
+pub fn wait_for_read_by_child(path: &Path) {
     // If the trial fails, the caller still reads the file and reports the error.
     let _ = Command::new("cat")
         .arg("--")

@@ -21,11 +21,11 @@ use super::lock::{self, Lock};
 use crate::os::process::privileges::{Account, current_uid};
 
 /// The listen backlog: enough for a thousand simultaneous clients, and below the kernel's usual limit.
-const BACKLOG: i32 = 1024;
+const LISTEN_BACKLOG: i32 = 1024;
 
 /// Who may connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub enum SocketAccess {
     /// Its owner.
     Private,
     /// All users of the host.
@@ -36,7 +36,7 @@ pub enum Access {
 
 /// Why the socket cannot be created.
 #[derive(Debug, thiserror::Error)]
-pub enum ClaimError {
+pub enum SocketSetupError {
     /// Another daemon holds the socket.
     #[error("another daemon is already listening on {}", .0.display())]
     InUse(PathBuf),
@@ -59,11 +59,11 @@ pub enum ClaimError {
 }
 
 /// Ensures a socket directory that only this process's user can modify. Root creates a missing one for `owner`.
-pub fn ensure_dir(dir: &Path, access: Access, owner: Option<Account>) -> Result<(), ClaimError> {
-    let io_error = |error| ClaimError::Io { path: dir.into(), error };
+pub fn ensure_dir(dir: &Path, access: SocketAccess, owner: Option<Account>) -> Result<(), SocketSetupError> {
+    let io_error = |error| SocketSetupError::Io { path: dir.into(), error };
     let mode = match access {
-        Access::Private | Access::Group(_) => 0o700,
-        Access::AllUsers => 0o755,
+        SocketAccess::Private | SocketAccess::Group(_) => 0o700,
+        SocketAccess::AllUsers => 0o755,
     };
     match DirBuilder::new().mode(mode).create(dir) {
         Ok(()) => {
@@ -77,7 +77,7 @@ pub fn ensure_dir(dir: &Path, access: Access, owner: Option<Account>) -> Result<
         Err(error) => return Err(io_error(error)),
     }
     let metadata = fs::symlink_metadata(dir).map_err(io_error)?;
-    let insecure = |reason| Err(ClaimError::InsecureDir { dir: dir.into(), reason });
+    let insecure = |reason| Err(SocketSetupError::InsecureDir { dir: dir.into(), reason });
     let trusted_uid = owner.map_or(current_uid(), |owner| owner.uid);
     if !metadata.is_dir() {
         return insecure("is not a directory");
@@ -95,17 +95,19 @@ pub fn ensure_dir(dir: &Path, access: Access, owner: Option<Account>) -> Result<
 /// missing parents. The search stops at a directory with a running daemon.
 pub fn in_first_usable_dir<T>(
     dirs: &[PathBuf],
-    action: impl Fn(&Path) -> Result<T, ClaimError>,
-) -> Result<T, ClaimError> {
+    action: impl Fn(&Path) -> Result<T, SocketSetupError>,
+) -> Result<T, SocketSetupError> {
     let mut last_error = None;
     for dir in dirs {
         if let Some(parent) = dir.parent() {
             // The next step reports any error.
             let _ = DirBuilder::new().recursive(true).mode(0o700).create(parent);
         }
-        match ensure_dir(dir, Access::Private, None).and_then(|()| action(dir)) {
-            Err(error @ (ClaimError::InsecureDir { .. } | ClaimError::Io { .. })) => last_error = Some(error),
-            result @ (Ok(_) | Err(ClaimError::InUse(_))) => return result,
+        match ensure_dir(dir, SocketAccess::Private, None).and_then(|()| action(dir)) {
+            Err(error @ (SocketSetupError::InsecureDir { .. } | SocketSetupError::Io { .. })) => {
+                last_error = Some(error)
+            }
+            result @ (Ok(_) | Err(SocketSetupError::InUse(_))) => return result,
         }
     }
     Err(last_error.expect("there is at least one directory"))
@@ -121,21 +123,21 @@ pub struct ClientSocket {
 
 impl ClientSocket {
     /// Binds `NAME.sock` in `dir` unless a running daemon holds it.
-    pub fn claim(dir: &Path, name: &str, access: Access) -> Result<Self, ClaimError> {
+    pub fn bind_exclusive(dir: &Path, name: &str, access: SocketAccess) -> Result<Self, SocketSetupError> {
         let path = dir.join(format!("{name}.sock"));
         let lock_path = dir.join(format!("{name}.lock"));
-        let lock = lock::try_acquire(&lock_path).map_err(|error| ClaimError::Io { path: lock_path, error })?;
-        let lock = lock.ok_or_else(|| ClaimError::InUse(path.clone()))?;
-        let io_error = |error| ClaimError::Io { path: path.clone(), error };
+        let lock = lock::try_acquire(&lock_path).map_err(|error| SocketSetupError::Io { path: lock_path, error })?;
+        let lock = lock.ok_or_else(|| SocketSetupError::InUse(path.clone()))?;
+        let io_error = |error| SocketSetupError::Io { path: path.clone(), error };
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(error)),
             Ok(()) | Err(_) => {}
         }
         let listener = listen(&path).map_err(io_error)?;
         let mode = match access {
-            Access::Private => 0o600,
-            Access::AllUsers => 0o666,
-            Access::Group(group) => {
+            SocketAccess::Private => 0o600,
+            SocketAccess::AllUsers => 0o666,
+            SocketAccess::Group(group) => {
                 chown(&path, None, Some(group)).map_err(io_error)?;
                 0o660
             }
@@ -174,7 +176,7 @@ impl Drop for ClientSocket {
 fn listen(path: &Path) -> io::Result<UnixListener> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
     socket.bind(&SockAddr::unix(path)?)?;
-    socket.listen(BACKLOG)?;
+    socket.listen(LISTEN_BACKLOG)?;
     Ok(socket.into())
 }
 
@@ -184,7 +186,7 @@ pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpList
     // Allow a previous daemon's connections in TIME_WAIT. A running daemon still causes an error.
     let _ = socket.set_reuse_address(true);
     socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
+    socket.listen(LISTEN_BACKLOG)?;
     Ok(socket.into())
 }
 
@@ -244,32 +246,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replaces_stale_socket_but_not_live_one() {
+    fn stale_socket_is_replaced_but_live_socket_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         drop(UnixListener::bind(dir.path().join("1981.sock")).unwrap()); // Closed, and its file is still there.
-        let first = ClientSocket::claim(dir.path(), "1981", Access::Private).unwrap();
-        let second = ClientSocket::claim(dir.path(), "1981", Access::Private);
-        assert!(matches!(second, Err(ClaimError::InUse(_))), "{second:?}");
+        let first = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
+        let second = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private);
+        assert!(matches!(second, Err(SocketSetupError::InUse(_))), "{second:?}");
         UnixStream::connect(first.path()).unwrap();
         let path = first.path().to_owned();
         drop(first);
         assert!(!path.exists());
-        ClientSocket::claim(dir.path(), "1981", Access::AllUsers).unwrap();
+        ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::AllUsers).unwrap();
     }
 
     #[test]
     fn rejects_directory_writable_by_others() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("peermon-7");
-        ensure_dir(&path, Access::Private, None).unwrap();
+        ensure_dir(&path, SocketAccess::Private, None).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o700);
         fs::set_permissions(&path, Permissions::from_mode(0o777)).unwrap();
-        assert!(matches!(ensure_dir(&path, Access::Private, None), Err(ClaimError::InsecureDir { .. })));
+        assert!(matches!(ensure_dir(&path, SocketAccess::Private, None), Err(SocketSetupError::InsecureDir { .. })));
         let link = dir.path().join("link");
         symlink(dir.path(), &link).unwrap();
-        assert!(matches!(ensure_dir(&link, Access::Private, None), Err(ClaimError::InsecureDir { .. })));
+        assert!(matches!(ensure_dir(&link, SocketAccess::Private, None), Err(SocketSetupError::InsecureDir { .. })));
         let missing = dir.path().join("no/such");
-        assert!(matches!(ensure_dir(&missing, Access::Private, None), Err(ClaimError::Io { .. })));
+        assert!(matches!(ensure_dir(&missing, SocketAccess::Private, None), Err(SocketSetupError::Io { .. })));
     }
 
     #[test]
@@ -279,26 +281,29 @@ mod tests {
             ["peermon-7", "home/.local/state/peermon/node1"].map(|name| base.path().join(name));
         fs::create_dir(&world_writable).unwrap();
         fs::set_permissions(&world_writable, Permissions::from_mode(0o777)).unwrap();
-        let claim = |dir: &Path| ClientSocket::claim(dir, "1981", Access::Private);
+        let bind_exclusive = |dir: &Path| ClientSocket::bind_exclusive(dir, "1981", SocketAccess::Private);
         assert!(matches!(
-            in_first_usable_dir(std::slice::from_ref(&world_writable), claim),
-            Err(ClaimError::InsecureDir { .. })
+            in_first_usable_dir(std::slice::from_ref(&world_writable), bind_exclusive),
+            Err(SocketSetupError::InsecureDir { .. })
         ));
-        let socket = in_first_usable_dir(&[world_writable.clone(), home.clone()], claim).unwrap();
+        let socket = in_first_usable_dir(&[world_writable.clone(), home.clone()], bind_exclusive).unwrap();
         assert_eq!(socket.path(), home.join("1981.sock"));
         assert_eq!(fs::metadata(base.path().join("home/.local")).unwrap().mode() & 0o777, 0o700);
         // A name that is too long for a socket.
         let long = base.path().join("long".repeat(30));
         let other = base.path().join("other");
-        assert_eq!(in_first_usable_dir(&[long, other.clone()], claim).unwrap().path(), other.join("1981.sock"));
+        assert_eq!(
+            in_first_usable_dir(&[long, other.clone()], bind_exclusive).unwrap().path(),
+            other.join("1981.sock")
+        );
         // A directory with a running daemon is not skipped.
-        assert!(matches!(in_first_usable_dir(&[home, other], claim), Err(ClaimError::InUse(_))));
+        assert!(matches!(in_first_usable_dir(&[home, other], bind_exclusive), Err(SocketSetupError::InUse(_))));
     }
 
     #[test]
     fn touches_only_this_daemons_runtime_files() {
         let dir = tempfile::tempdir().unwrap();
-        let socket = ClientSocket::claim(dir.path(), "1981", Access::Private).unwrap();
+        let socket = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
         let _pid = PidFile::create(&socket).unwrap();
         let daemon_files = ["1981.sock", "1981.lock", "1981.pid", "1981.log", "net", ""];
         for name in ["1981.log", "net", "1982.pid"] {
@@ -319,7 +324,7 @@ mod tests {
     #[test]
     fn pid_file_is_removed_on_drop() {
         let dir = tempfile::tempdir().unwrap();
-        let socket = ClientSocket::claim(dir.path(), "1981", Access::Private).unwrap();
+        let socket = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
         fs::write(dir.path().join("1981.pid"), "left over").unwrap();
         let pid = PidFile::create(&socket).unwrap();
         let written = fs::read_to_string(dir.path().join("1981.pid")).unwrap();

@@ -11,11 +11,11 @@ use nix::libc;
 use crate::model::parse::text::decode;
 
 /// The largest text file: room for ten thousand long host names. Reading a device or the wrong file stops here.
-pub const TEXT_FILE_MAX: u64 = 4 << 20;
+pub const TEXT_FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Which kinds of file may be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AllowedFiles {
+pub enum AllowedFileTypes {
     /// Any kind, including a pipe, which may block. For paths that the user chose.
     Any,
     /// Regular files only. For paths that another user controls and may replace at any moment.
@@ -36,24 +36,27 @@ impl NotRegularFile {
 }
 
 /// Reads and decodes the file at `path` if its kind is `allowed`.
-pub fn read_text(path: &Path, allowed: AllowedFiles) -> io::Result<String> {
+pub fn read_text(path: &Path, allowed: AllowedFileTypes) -> io::Result<String> {
     read_from(match allowed {
-        AllowedFiles::Any => File::open(path)?,
-        AllowedFiles::RegularOnly => open_regular_file(path)?,
+        AllowedFileTypes::Any => File::open(path)?,
+        AllowedFileTypes::RegularOnly => open_regular_file(path)?,
     })
 }
 
 /// Reads and decodes the file or pipe at `path`.
 pub fn read(path: &Path) -> io::Result<String> {
-    read_text(path, AllowedFiles::Any)
+    read_text(path, AllowedFileTypes::Any)
 }
 
 /// Reads and decodes an open file, such as standard input.
 pub fn read_from(file: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
-    file.take(TEXT_FILE_MAX + 1).read_to_end(&mut bytes)?;
-    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > TEXT_FILE_MAX {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("larger than {} MiB", TEXT_FILE_MAX >> 20)));
+    file.take(TEXT_FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > TEXT_FILE_BYTES_MAX {
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("larger than {} MiB", TEXT_FILE_BYTES_MAX >> 20),
+        ));
     }
     Ok(decode(&bytes))
 }
@@ -61,13 +64,13 @@ pub fn read_from(file: impl Read) -> io::Result<String> {
 /// Opens a regular file without a race: pins the inode with `O_PATH`, checks its type, then reopens it. This never blocks on a pipe
 /// and never opens a device, which can have side effects.
 fn open_regular_file(path: &Path) -> io::Result<File> {
-    let pinned = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(path)?;
-    let metadata = pinned.metadata()?;
+    let path_only_handle = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(path)?;
+    let metadata = path_only_handle.metadata()?;
     if !metadata.is_file() && !metadata.is_dir() {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, NotRegularFile));
     }
     let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
-    OpenOptions::new().read(true).custom_flags(flags).open(format!("/proc/self/fd/{}", pinned.as_raw_fd()))
+    OpenOptions::new().read(true).custom_flags(flags).open(format!("/proc/self/fd/{}", path_only_handle.as_raw_fd()))
 }
 
 #[cfg(test)]
@@ -80,10 +83,10 @@ mod tests {
     use super::*;
 
     /// The minimum number of reads with each outcome.
-    const READS_MIN: usize = 2_000;
+    const READ_ATTEMPTS_MIN: usize = 2_000;
 
     #[test]
-    fn swapping_in_a_pipe_never_blocks() {
+    fn read_never_blocks_if_file_is_replaced_by_pipe() {
         let dir = tempfile::tempdir().unwrap();
         let [file, pipe, path, next] = ["file", "pipe", "machines.txt", "next"].map(|name| dir.path().join(name));
         fs::write(&file, "node1\n").unwrap();
@@ -102,8 +105,8 @@ mod tests {
                 }
             };
             scope.spawn(swap_targets);
-            while accepted < READS_MIN || rejected < READS_MIN {
-                match read_text(&path, AllowedFiles::RegularOnly) {
+            while accepted < READ_ATTEMPTS_MIN || rejected < READ_ATTEMPTS_MIN {
+                match read_text(&path, AllowedFileTypes::RegularOnly) {
                     Ok(text) => {
                         assert_eq!(text, "node1\n");
                         accepted += 1;
@@ -119,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn reads_a_pipe() {
+    fn text_is_read_from_named_pipe() {
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| fs::write(&pipe, "node1\n").unwrap());
-            assert_eq!(read_text(&pipe, AllowedFiles::Any).unwrap(), "node1\n");
+            assert_eq!(read_text(&pipe, AllowedFileTypes::Any).unwrap(), "node1\n");
         });
     }
 }

@@ -122,7 +122,7 @@ pub fn is_local(address: IpAddr) -> bool {
 
 /// The source address of datagrams to `peer`.
 #[must_use]
-pub fn source_towards(peer: SocketAddr) -> Option<IpAddr> {
+pub fn source_address_for(peer: SocketAddr) -> Option<IpAddr> {
     let wildcard: IpAddr = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((wildcard, 0)).ok()?;
     socket.connect(peer).ok()?;
@@ -135,22 +135,22 @@ pub fn choose(
     requirements: &AddressRequirements<'_>,
     port: u16,
 ) -> Result<AdvertisedAddresses, AdvertiseError> {
-    let locals = local_addresses();
+    let interface_ips = local_addresses();
     let address = match preference {
         AddressPreference::Address(address) if is_local(*address) => *address,
         AddressPreference::Address(address) => return Err(AdvertiseError::NoSuchAddress(*address)),
-        AddressPreference::Interface(name) => interface_address(&locals, name, requirements.silent_family)?,
+        AddressPreference::Interface(name) => interface_address(&interface_ips, name, requirements.silent_family)?,
         AddressPreference::Any => {
             let peers: Vec<SocketAddr> =
-                requirements.peers.iter().copied().filter(|peer| !is_self(*peer, port)).collect();
+                requirements.peers.iter().copied().filter(|peer| !is_own_endpoint(*peer, port)).collect();
             choose_automatically(
-                &locals,
+                &interface_ips,
                 &AddressRequirements { peers: &peers, ..requirements.clone() },
-                source_towards,
+                source_address_for,
             )?
         }
     };
-    Ok(AdvertisedAddresses { address, secondary: secondary_addresses(&locals, address) })
+    Ok(AdvertisedAddresses { address, secondary: secondary_addresses(&interface_ips, address) })
 }
 
 /// This host's usable address, if it has exactly one.
@@ -167,16 +167,17 @@ pub fn sole_usable_address() -> Option<IpAddr> {
 
 /// Whether a datagram to `peer` would come back to this host's own `port`.
 #[must_use]
-pub fn is_self(peer: SocketAddr, port: u16) -> bool {
+pub fn is_own_endpoint(peer: SocketAddr, port: u16) -> bool {
     peer.port() == port && is_local(peer.ip())
 }
 
 fn interface_address(
-    locals: &[LocalAddress],
+    interface_ips: &[LocalAddress],
     name: &str,
     silent_family: Option<Family>,
 ) -> Result<IpAddr, AdvertiseError> {
-    let interface_addresses: Vec<&LocalAddress> = locals.iter().filter(|local| local.interface == name).collect();
+    let interface_addresses: Vec<&LocalAddress> =
+        interface_ips.iter().filter(|local| local.interface == name).collect();
     if interface_addresses.is_empty() {
         return Err(AdvertiseError::NoSuchInterface(name.to_owned()));
     }
@@ -188,12 +189,12 @@ fn interface_address(
 }
 
 /// A documentation address (RFC 5737, RFC 3849), which is on no local network and so reveals the default route.
-const DEFAULT_ROUTE_PROBES: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
+const DEFAULT_ROUTE_PROBE_ADDRESSES: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 
 /// The source address for the first peer, or the current address if it routes to any peer. Without peers, the address
 /// of the default route. Unsuitable addresses are never chosen, even if no other exists.
 fn choose_automatically(
-    locals: &[LocalAddress],
+    interface_ips: &[LocalAddress],
     requirements: &AddressRequirements<'_>,
     source: impl Fn(SocketAddr) -> Option<IpAddr>,
 ) -> Result<IpAddr, AdvertiseError> {
@@ -206,7 +207,7 @@ fn choose_automatically(
         return Ok(peers.iter().find_map(|peer| source(*peer)).unwrap_or(Ipv4Addr::LOCALHOST.into()));
     }
     let link_state_of =
-        |address: IpAddr| locals.iter().find(|local| local.address == address).map(|local| local.link_state);
+        |address: IpAddr| interface_ips.iter().find(|local| local.address == address).map(|local| local.link_state);
     let is_suitable =
         |address: &IpAddr| is_advertisable(*address) && link_state_of(*address) != Some(LinkState::Disconnected);
     let is_family_responsive = |address: &IpAddr| *silent_family != Some(Family::from_address(*address));
@@ -224,7 +225,7 @@ fn choose_automatically(
     if let Some(address) = peer_route_sources.first() {
         return Ok(*address);
     }
-    let usable = || locals.iter().filter(|local| local.is_usable());
+    let usable = || interface_ips.iter().filter(|local| local.is_usable());
     match (has_unresolved_seeds, peers.first()) {
         (true, _) if usable().next().is_some() => return Err(AdvertiseError::Unresolved),
         (false, Some(peer)) if usable().next().is_some() => return Err(AdvertiseError::NoRoute(*peer)),
@@ -232,10 +233,12 @@ fn choose_automatically(
         (false, None) => {}
     }
     let default_route_sources =
-        DEFAULT_ROUTE_PROBES.iter().filter_map(|text| source(text.parse().ok()?)).filter(is_suitable);
-    let routed = default_route_sources.filter(|address| link_state_of(*address) == Some(LinkState::External));
-    let external = usable().filter(|local| local.link_state == LinkState::External).map(|local| local.address);
-    let mut candidates: Vec<IpAddr> = routed.chain(external).collect();
+        DEFAULT_ROUTE_PROBE_ADDRESSES.iter().filter_map(|text| source(text.parse().ok()?)).filter(is_suitable);
+    let default_route_candidates =
+        default_route_sources.filter(|address| link_state_of(*address) == Some(LinkState::External));
+    let external_addresses =
+        usable().filter(|local| local.link_state == LinkState::External).map(|local| local.address);
+    let mut candidates: Vec<IpAddr> = default_route_candidates.chain(external_addresses).collect();
     // A host that had a better address waits for it, since a lost lease usually returns.
     if current_address.is_none() {
         candidates.extend(usable().map(|local| local.address));
@@ -244,11 +247,11 @@ fn choose_automatically(
     candidates.first().copied().ok_or(AdvertiseError::NoNetwork)
 }
 
-fn secondary_addresses(locals: &[LocalAddress], advertised: IpAddr) -> Vec<IpAddr> {
+fn secondary_addresses(interface_ips: &[LocalAddress], advertised: IpAddr) -> Vec<IpAddr> {
     if advertised.is_loopback() {
         return Vec::new(); // Only that one is bound.
     }
-    let usable = locals.iter().filter(|local| local.is_usable() && local.address != advertised);
+    let usable = interface_ips.iter().filter(|local| local.is_usable() && local.address != advertised);
     let mut secondary: Vec<IpAddr> = usable.map(|local| local.address).collect();
     secondary.sort();
     secondary.dedup();
@@ -281,7 +284,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(
+    fn assert_chosen_address(
         routes: &[(&str, &str)],
         requirements: &AddressRequirements,
         interfaces: &[(&str, &str)],
@@ -300,16 +303,16 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_with_peers(
+    fn assert_choice_with_peers(
         routes: &[(&str, &str)],
         peers: &[&str],
-        locals: &[(&str, &str)],
+        interface_ips: &[(&str, &str)],
         expected: Result<&str, AdvertiseError>,
     ) {
-        check(
+        assert_chosen_address(
             routes,
             &AddressRequirements { peers: &parse_addresses(peers), ..AddressRequirements::default() },
-            locals,
+            interface_ips,
             expected,
         );
     }
@@ -317,9 +320,9 @@ mod tests {
     #[test]
     fn prefers_route_to_peer_over_default_route() {
         let routes = [("10.1.", "10.1.0.5"), ("192.0.2.", "10.0.0.5")];
-        check_with_peers(&routes, &["172.16.0.1:1288", "10.1.0.9:1288"], LAB_INTERFACES, Ok("10.1.0.5"));
-        check_with_peers(&routes, &[], LAB_INTERFACES, Ok("10.0.0.5"));
-        check_with_peers(&[], &[], &[("lo", "::1"), ("eth0", "fe80::1"), ("eth0", "fd00::7")], Ok("fd00::7"));
+        assert_choice_with_peers(&routes, &["172.16.0.1:1288", "10.1.0.9:1288"], LAB_INTERFACES, Ok("10.1.0.5"));
+        assert_choice_with_peers(&routes, &[], LAB_INTERFACES, Ok("10.0.0.5"));
+        assert_choice_with_peers(&[], &[], &[("lo", "::1"), ("eth0", "fe80::1"), ("eth0", "fd00::7")], Ok("fd00::7"));
     }
 
     #[test]
@@ -327,36 +330,56 @@ mod tests {
         use AdvertiseError::{NoNetwork, NoRoute, Unresolved};
         let peer = "10.77.0.9:1288";
         let no_route = || Err(NoRoute(peer.parse().unwrap()));
-        const DOCKER: (&str, &str) = ("docker0", "172.17.0.1");
+        const DOCKER_INTERFACE: (&str, &str) = ("docker0", "172.17.0.1");
         const VIRTUAL_BRIDGE: (&str, &str) = ("virbr0", "192.168.122.1");
-        const LO: (&str, &str) = ("lo", "127.0.0.1");
+        const LOOPBACK_INTERFACE: (&str, &str) = ("lo", "127.0.0.1");
         // Before the network is up; after a lost lease.
-        check_with_peers(&[], &[peer], &[LO], Err(NoNetwork));
-        check_with_peers(&[], &[], &[LO], Err(NoNetwork));
-        check_with_peers(&[], &[peer], &[LO, DOCKER], Err(NoNetwork));
-        check_with_peers(&[], &[], &[LO, DOCKER], Err(NoNetwork));
-        check_with_peers(&[("", "127.0.0.1")], &[peer], &[LO], Err(NoNetwork));
-        check_with_peers(&[("", "172.17.0.1")], &[peer], &[LO, DOCKER], Err(NoNetwork));
-        check_with_peers(&[], &[peer], &[LO, VIRTUAL_BRIDGE], no_route());
-        check_with_peers(&[], &[peer], &[LO, ("eth0", "169.254.3.4"), ("eth0", "fe80::1")], Err(NoNetwork));
+        assert_choice_with_peers(&[], &[peer], &[LOOPBACK_INTERFACE], Err(NoNetwork));
+        assert_choice_with_peers(&[], &[], &[LOOPBACK_INTERFACE], Err(NoNetwork));
+        assert_choice_with_peers(&[], &[peer], &[LOOPBACK_INTERFACE, DOCKER_INTERFACE], Err(NoNetwork));
+        assert_choice_with_peers(&[], &[], &[LOOPBACK_INTERFACE, DOCKER_INTERFACE], Err(NoNetwork));
+        assert_choice_with_peers(&[("", "127.0.0.1")], &[peer], &[LOOPBACK_INTERFACE], Err(NoNetwork));
+        assert_choice_with_peers(
+            &[("", "172.17.0.1")],
+            &[peer],
+            &[LOOPBACK_INTERFACE, DOCKER_INTERFACE],
+            Err(NoNetwork),
+        );
+        assert_choice_with_peers(&[], &[peer], &[LOOPBACK_INTERFACE, VIRTUAL_BRIDGE], no_route());
+        assert_choice_with_peers(
+            &[],
+            &[peer],
+            &[LOOPBACK_INTERFACE, ("eth0", "169.254.3.4"), ("eth0", "fe80::1")],
+            Err(NoNetwork),
+        );
         // Another network is up, but not the peers'.
-        check_with_peers(&[], &[peer], &[LO, ("eth1", "192.168.50.3")], no_route());
+        assert_choice_with_peers(&[], &[peer], &[LOOPBACK_INTERFACE, ("eth1", "192.168.50.3")], no_route());
         // An interface that routes to a seed host is right, whatever its name.
-        check_with_peers(
+        assert_choice_with_peers(
             &[("192.168.122.", "192.168.122.1")],
             &["192.168.122.7:1288"],
-            &[LO, VIRTUAL_BRIDGE],
+            &[LOOPBACK_INTERFACE, VIRTUAL_BRIDGE],
             Ok("192.168.122.1"),
         );
         // Bridges come last, and empty ones are never chosen.
-        check_with_peers(&[], &[], &[LO, DOCKER, VIRTUAL_BRIDGE, ("eth0", "10.0.0.5")], Ok("10.0.0.5"));
-        check_with_peers(
-            &[("192.0.2.", "192.168.122.1")],
+        assert_choice_with_peers(
             &[],
-            &[LO, VIRTUAL_BRIDGE, ("eth0", "10.0.0.5")],
+            &[],
+            &[LOOPBACK_INTERFACE, DOCKER_INTERFACE, VIRTUAL_BRIDGE, ("eth0", "10.0.0.5")],
             Ok("10.0.0.5"),
         );
-        check_with_peers(&[], &[], &[LO, DOCKER, VIRTUAL_BRIDGE], Ok("192.168.122.1"));
+        assert_choice_with_peers(
+            &[("192.0.2.", "192.168.122.1")],
+            &[],
+            &[LOOPBACK_INTERFACE, VIRTUAL_BRIDGE, ("eth0", "10.0.0.5")],
+            Ok("10.0.0.5"),
+        );
+        assert_choice_with_peers(
+            &[],
+            &[],
+            &[LOOPBACK_INTERFACE, DOCKER_INTERFACE, VIRTUAL_BRIDGE],
+            Ok("192.168.122.1"),
+        );
         // Names count once they resolve, and are waited for until then.
         let with_seeds = |peers, has_unresolved_seeds| AddressRequirements {
             peers,
@@ -364,22 +387,27 @@ mod tests {
             ..AddressRequirements::default()
         };
         let routes = [("10.77.", "10.77.0.3"), ("192.0.2.", "192.168.50.3")];
-        let two_networks: &[(&str, &str)] = &[LO, ("eth1", "192.168.50.3"), ("eth0", "10.77.0.3")];
-        check(&routes, &with_seeds(&[], true), two_networks, Err(Unresolved));
+        let two_networks: &[(&str, &str)] = &[LOOPBACK_INTERFACE, ("eth1", "192.168.50.3"), ("eth0", "10.77.0.3")];
+        assert_chosen_address(&routes, &with_seeds(&[], true), two_networks, Err(Unresolved));
         let (lab_peers, loopback) = (parse_addresses(&[peer]), parse_addresses(&["127.0.0.2:1288"]));
-        check(&routes, &with_seeds(&lab_peers, true), two_networks, Ok("10.77.0.3"));
-        check(&routes, &with_seeds(&loopback, true), two_networks, Err(Unresolved));
-        check(&[], &with_seeds(&[], true), &[LO], Err(NoNetwork));
+        assert_chosen_address(&routes, &with_seeds(&lab_peers, true), two_networks, Ok("10.77.0.3"));
+        assert_chosen_address(&routes, &with_seeds(&loopback, true), two_networks, Err(Unresolved));
+        assert_chosen_address(&[], &with_seeds(&[], true), &[LOOPBACK_INTERFACE], Err(NoNetwork));
         // A single-machine network.
-        check_with_peers(&[("127.", "127.0.0.1")], &["127.0.0.2:1288"], &[LO, ("eth0", "10.0.0.5")], Ok("127.0.0.1"));
-        check_with_peers(
+        assert_choice_with_peers(
+            &[("127.", "127.0.0.1")],
+            &["127.0.0.2:1288"],
+            &[LOOPBACK_INTERFACE, ("eth0", "10.0.0.5")],
+            Ok("127.0.0.1"),
+        );
+        assert_choice_with_peers(
             &[("127.", "127.0.0.1"), ("10.77.", "10.77.0.3")],
             &["127.0.0.2:1288", peer],
             two_networks,
             Ok("10.77.0.3"),
         );
         let allowlist = NetworkList::new(vec![NetworkList::parse_line("127").unwrap()]);
-        check(
+        assert_chosen_address(
             &[],
             &AddressRequirements { allowlist, ..AddressRequirements::default() },
             LAB_INTERFACES,
@@ -397,22 +425,27 @@ mod tests {
             ..AddressRequirements::default()
         };
         for address in ["10.0.0.5", "10.1.0.5", "fd00::5"] {
-            check(&routes, &with_current(address), LAB_INTERFACES, Ok(address));
+            assert_chosen_address(&routes, &with_current(address), LAB_INTERFACES, Ok(address));
         }
-        check(&routes, &with_current("10.2.0.5"), LAB_INTERFACES, Ok("10.0.0.5"));
+        assert_chosen_address(&routes, &with_current("10.2.0.5"), LAB_INTERFACES, Ok("10.0.0.5"));
         // A lost lease is no reason to switch to a host-internal bridge.
         let without_peers =
             AddressRequirements { current_address: "10.0.0.5".parse().ok(), ..AddressRequirements::default() };
-        check(&[], &without_peers, &[("lo", "127.0.0.1"), ("virbr0", "192.168.122.1")], Err(AdvertiseError::NoNetwork));
+        assert_chosen_address(
+            &[],
+            &without_peers,
+            &[("lo", "127.0.0.1"), ("virbr0", "192.168.122.1")],
+            Err(AdvertiseError::NoNetwork),
+        );
         // The same holds if the lab's prefixes are known.
         let allowlist = NetworkList::new(vec![NetworkList::parse_line("10.1").unwrap()]);
-        check(
+        assert_chosen_address(
             &routes,
             &AddressRequirements { allowlist: allowlist.clone(), peers: &peers, ..AddressRequirements::default() },
             LAB_INTERFACES,
             Ok("10.1.0.5"),
         );
-        check(
+        assert_chosen_address(
             &[],
             &AddressRequirements { allowlist, ..AddressRequirements::default() },
             LAB_INTERFACES,
@@ -431,10 +464,20 @@ mod tests {
             ..AddressRequirements::default()
         };
         let dual_stack_routes = [("10.0.", "10.0.0.5"), ("[fd00:", "fd00::5")];
-        check(&dual_stack_routes, &with_silent_family(None), LAB_INTERFACES, Ok("10.0.0.5"));
-        check(&dual_stack_routes, &with_silent_family(Some(Family::V6)), LAB_INTERFACES, Ok("10.0.0.5"));
-        check(&dual_stack_routes, &with_silent_family(Some(Family::V4)), LAB_INTERFACES, Ok("fd00::5"));
-        check(&dual_stack_routes[..1], &with_silent_family(Some(Family::V4)), LAB_INTERFACES, Ok("10.0.0.5"));
+        assert_chosen_address(&dual_stack_routes, &with_silent_family(None), LAB_INTERFACES, Ok("10.0.0.5"));
+        assert_chosen_address(
+            &dual_stack_routes,
+            &with_silent_family(Some(Family::V6)),
+            LAB_INTERFACES,
+            Ok("10.0.0.5"),
+        );
+        assert_chosen_address(&dual_stack_routes, &with_silent_family(Some(Family::V4)), LAB_INTERFACES, Ok("fd00::5"));
+        assert_chosen_address(
+            &dual_stack_routes[..1],
+            &with_silent_family(Some(Family::V4)),
+            LAB_INTERFACES,
+            Ok("10.0.0.5"),
+        );
     }
 
     #[test]
@@ -471,8 +514,8 @@ mod tests {
         {
             assert_eq!(is_local(address.parse().unwrap()), expected, "{address}");
         }
-        assert!(is_self("127.0.0.1:1288".parse().unwrap(), 1288));
-        assert!(!is_self("127.0.0.1:1288".parse().unwrap(), 1290));
+        assert!(is_own_endpoint("127.0.0.1:1288".parse().unwrap(), 1288));
+        assert!(!is_own_endpoint("127.0.0.1:1288".parse().unwrap(), 1290));
         assert!(local_addresses().iter().any(|local| local.interface == "lo"));
     }
 }

@@ -18,21 +18,21 @@ use crate::os::process::privileges;
 
 /// How long the keeper waits. ssh asks for the connection soon after it starts, later on a busy machine. A late caller
 /// opens its own connection. sshd waits twice as long (LoginGraceTime).
-const KEEPER_TIMEOUT: Duration = Duration::from_secs(60);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The prefix of each keeper's socket name.
 const SOCKET_NAME_PREFIX: &str = "peermon-connection-";
 
 /// The connection to a keeper that is about to start.
 #[derive(Debug)]
-pub struct KeeperHandle {
+pub struct ConnectionKeeperHandle {
     /// The socket name to give to the receiver.
     pub name: String,
     stream: UnixStream,
 }
 
-impl KeeperHandle {
-    /// Also returns the listener, which becomes the keeper's standard output for [`run_keeper`].
+impl ConnectionKeeperHandle {
+    /// Also returns the listener, which becomes the keeper's standard output for [`run_connection_keeper`].
     pub fn new() -> io::Result<(Self, OwnedFd)> {
         let name = format!("{:016x}{:016x}", entropy::random_u64(), entropy::random_u64());
         let listener = UnixListener::bind_addr(&socket_address(&name)?)?;
@@ -48,7 +48,7 @@ impl KeeperHandle {
 }
 
 /// Receives a connection on `listener` and holds it until it is taken.
-pub fn run_keeper(listener: OwnedFd) -> io::Result<()> {
+pub fn run_connection_keeper(listener: OwnedFd) -> io::Result<()> {
     let listener = UnixListener::from(listener);
     listener.set_nonblocking(true)?;
     let descriptor = receive_descriptor(accept(&listener)?.as_fd())?;
@@ -80,7 +80,7 @@ fn is_same_user(stream: &UnixStream) -> io::Result<bool> {
 
 /// Accepts the next connection from this user.
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
-    let deadline = Instant::now() + KEEPER_TIMEOUT;
+    let deadline = Instant::now() + HANDOVER_TIMEOUT;
     loop {
         match listener.accept() {
             Ok((stream, _)) if is_same_user(&stream)? => return Ok(stream),
@@ -130,11 +130,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connection_survives_handover() {
+    fn tcp_connection_works_after_descriptor_passing() {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let connection = TcpStream::connect(server.local_addr().unwrap()).unwrap();
-        let (handle, listener) = KeeperHandle::new().unwrap();
-        let keeper = thread::spawn(move || run_keeper(listener));
+        let (handle, listener) = ConnectionKeeperHandle::new().unwrap();
+        let keeper = thread::spawn(move || run_connection_keeper(listener));
         handle.send_connection(connection.as_fd()).unwrap();
         drop(connection);
         let (destination, receiver) = UnixStream::pair().unwrap();
@@ -150,9 +150,9 @@ mod tests {
     }
 
     #[test]
-    fn unused_keeper_exits_when_handle_is_dropped() {
-        let (handle, listener) = KeeperHandle::new().unwrap();
-        let keeper = thread::spawn(move || run_keeper(listener));
+    fn helper_exits_if_dropped_without_a_connection() {
+        let (handle, listener) = ConnectionKeeperHandle::new().unwrap();
+        let keeper = thread::spawn(move || run_connection_keeper(listener));
         let name = handle.name.clone();
         drop(handle);
         assert_eq!(keeper.join().unwrap().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);

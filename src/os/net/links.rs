@@ -64,13 +64,14 @@ fn is_in_this_namespace(link: &Link) -> bool {
 /// Classifies the interface `name` among `links`.
 #[must_use]
 pub fn link_state(name: &str, links: &[Link]) -> LinkState {
-    let state_by_name = if has_virtual_bridge_name(name) { LinkState::HostInternal } else { LinkState::External };
-    let Some(link) = links.iter().find(|link| link.name == name) else { return state_by_name };
+    let state_implied_by_name =
+        if has_virtual_bridge_name(name) { LinkState::HostInternal } else { LinkState::External };
+    let Some(link) = links.iter().find(|link| link.name == name) else { return state_implied_by_name };
     if !link.has_carrier {
         return LinkState::Disconnected;
     }
     if !link.is_bridge {
-        return state_by_name;
+        return state_implied_by_name;
     }
     let mut ports = links.iter().filter(|port| port.master.as_deref() == Some(name)).peekable();
     if ports.peek().is_none() {
@@ -78,7 +79,7 @@ pub fn link_state(name: &str, links: &[Link]) -> LinkState {
     } else if ports.all(|port| port.is_virtual_endpoint) {
         LinkState::HostInternal
     } else {
-        state_by_name
+        state_implied_by_name
     }
 }
 
@@ -108,11 +109,11 @@ fn read_link_info(dir: &Path) -> Option<Link> {
 /// devices, and a tunnel's other end is not on this host.
 fn is_virtual_endpoint(dir: &Path, uevent: &str, iflink: &str) -> bool {
     let is_virtual = fs::canonicalize(dir).is_ok_and(|path| path.starts_with("/sys/devices/virtual"));
-    let has_lower = || {
+    let has_lower_device = || {
         let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
         entries.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"lower_"))
     };
-    is_virtual && !uevent.contains("DEVTYPE=") && iflink != "0" && !has_lower()
+    is_virtual && !uevent.contains("DEVTYPE=") && iflink != "0" && !has_lower_device()
 }
 
 #[cfg(test)]

@@ -22,18 +22,18 @@ pub struct Listener {
 
 /// The users whose sockets would accept a connection to `address`. There is usually one, or none if the kernel hides
 /// the socket.
-pub fn uids(address: SocketAddr) -> io::Result<Vec<u32>> {
+pub fn listener_uids(address: SocketAddr) -> io::Result<Vec<u32>> {
     Ok(find(address)?.iter().map(|listener| listener.uid).collect())
 }
 
 /// The listeners that would accept a connection to `address`. This does not connect, so they notice nothing.
 pub fn find(address: SocketAddr) -> io::Result<Vec<Listener>> {
-    Ok(find_among(&tcp_sockets()?, address))
+    Ok(find_listeners_in(&tcp_sockets()?, address))
 }
 
 /// The TCP ports that have a visible listener on any address.
 #[must_use]
-pub fn ports() -> BTreeSet<u16> {
+pub fn listening_ports() -> BTreeSet<u16> {
     let sockets = tcp_sockets().unwrap_or_default();
     sockets.iter().filter(|socket| socket.state == TcpState::Listen).map(|socket| socket.local_address.port()).collect()
 }
@@ -58,7 +58,7 @@ pub fn parse_listening_port(line: &str) -> Option<u16> {
 }
 
 /// Only the listener's own entry shows its user: a connection that has not been accepted yet is listed as root's.
-fn find_among(sockets: &[TcpNetEntry], address: SocketAddr) -> Vec<Listener> {
+fn find_listeners_in(sockets: &[TcpNetEntry], address: SocketAddr) -> Vec<Listener> {
     let scope = |socket: &TcpNetEntry| {
         let is_candidate = socket.state == TcpState::Listen && socket.local_address.port() == address.port();
         BindScope::for_target(socket.local_address.ip().to_canonical(), address.ip()).filter(|_| is_candidate)
@@ -109,13 +109,13 @@ mod tests {
     /// Real kernel output: user 1000 listens at 127.0.0.1:1981, root at *:1982 and at [::1]:1983, user 1001 at
     /// [::]:1984 and [::]:1981, user 1002 at [::ffff:127.0.0.1]:1986. The line in state 01 is a connection to
     /// 127.0.0.1:1985 that has not been accepted yet.
-    const TCP: &str = "\
+    const PROC_NET_TCP_SAMPLE: &str = "\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode                                                     
    0: 0100007F:07BD 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 528 1 00000000bac99f86 100 0 0 10 0                       
    1: 00000000:07BE 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 529 1 00000000bac99f87 100 0 0 10 0                       
    2: 0100007F:07C1 0100007F:9C40 01 00000000:00000000 00:00000000 00000000     0        0 0 1 00000000bac99f88 20 4 30 10 -1                         
 ";
-    const TCP6: &str = "\
+    const PROC_NET_TCP6_SAMPLE: &str = "\
   sl  local_address                         remote_address                        st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 00000000000000000000000001000000:07BF 00000000000000000000000000000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 601 1 00000000bac99f8a 100 0 0 10 0
    1: 00000000000000000000000000000000:07C0 00000000000000000000000000000000:0000 0A 00000000:00000000 00:00000000 00000000  1001        0 602 1 00000000bac99f8b 100 0 0 10 0
@@ -124,40 +124,43 @@ mod tests {
 ";
 
     #[track_caller]
-    fn check_uids(address: &str, expected: &[u32]) {
+    fn assert_listener_uids(address: &str, expected: &[u32]) {
         let parse = |table: &str| TcpNetEntries::from_read(table.as_bytes(), current_system_info()).unwrap().0;
-        let listeners = find_among(&[parse(TCP), parse(TCP6)].concat(), address.parse().unwrap());
+        let listeners = find_listeners_in(
+            &[parse(PROC_NET_TCP_SAMPLE), parse(PROC_NET_TCP6_SAMPLE)].concat(),
+            address.parse().unwrap(),
+        );
         assert_eq!(listeners.iter().map(|listener| listener.uid).collect::<Vec<_>>(), expected, "{address}");
     }
 
     #[test]
     fn finds_exact_and_wildcard_listeners() {
-        check_uids("127.0.0.1:1982", &[0]);
-        check_uids("127.0.0.9:1982", &[0]);
-        check_uids("[::1]:1982", &[]);
-        check_uids("[::1]:1983", &[0]);
-        check_uids("127.0.0.1:1984", &[1001]);
-        check_uids("[::1]:1984", &[1001]);
-        check_uids("127.0.0.1:1986", &[1002]);
-        check_uids("127.0.0.1:1987", &[]);
+        assert_listener_uids("127.0.0.1:1982", &[0]);
+        assert_listener_uids("127.0.0.9:1982", &[0]);
+        assert_listener_uids("[::1]:1982", &[]);
+        assert_listener_uids("[::1]:1983", &[0]);
+        assert_listener_uids("127.0.0.1:1984", &[1001]);
+        assert_listener_uids("[::1]:1984", &[1001]);
+        assert_listener_uids("127.0.0.1:1986", &[1002]);
+        assert_listener_uids("127.0.0.1:1987", &[]);
     }
 
     #[test]
     fn exact_listener_wins_over_wildcard() {
-        check_uids("127.0.0.1:1981", &[1000]);
-        check_uids("127.0.0.2:1981", &[1001]);
+        assert_listener_uids("127.0.0.1:1981", &[1000]);
+        assert_listener_uids("127.0.0.2:1981", &[1001]);
     }
 
     #[test]
     fn unaccepted_connection_is_not_a_listener() {
-        check_uids("127.0.0.1:1985", &[]);
+        assert_listener_uids("127.0.0.1:1985", &[]);
     }
 
     #[test]
     fn reports_uid_of_real_listener() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        assert_eq!(uids(listener.local_addr().unwrap()).unwrap(), [current_uid()]);
-        assert!(ports().contains(&listener.local_addr().unwrap().port()));
+        assert_eq!(listener_uids(listener.local_addr().unwrap()).unwrap(), [current_uid()]);
+        assert!(listening_ports().contains(&listener.local_addr().unwrap().port()));
     }
 
     #[test]

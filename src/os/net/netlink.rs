@@ -10,7 +10,7 @@ use nix::sys::socket::{
 };
 
 /// The multicast groups of everything that affects the choice of a source address.
-const GROUPS: [u32; 7] = [
+const MULTICAST_GROUPS: [u32; 7] = [
     libc::RTNLGRP_LINK,
     libc::RTNLGRP_IPV4_IFADDR,
     libc::RTNLGRP_IPV4_ROUTE,
@@ -24,27 +24,27 @@ const GROUPS: [u32; 7] = [
 const RECEIVE_BUFFER_SIZE: usize = 4 << 10;
 
 /// Notifications discarded per call, which bounds the work on a host whose routes never stop changing.
-const READS_MAX: usize = 64;
+const READS_PER_CALL_MAX: usize = 64;
 
 /// A subscription to changes of the network configuration. The messages are not parsed.
 #[derive(Debug)]
-pub struct NetworkChanges(OwnedFd);
+pub struct NetworkChangeMonitor(OwnedFd);
 
-impl NetworkChanges {
+impl NetworkChangeMonitor {
     /// Subscribes. This needs no privilege, but a sandbox may deny `AF_NETLINK`.
     pub fn subscribe() -> io::Result<Self> {
         let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkRoute)?;
         // The default size works too.
         let _ = setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER_SIZE);
-        let groups = GROUPS.iter().fold(0, |mask, group| mask | 1 << (group - 1));
+        let groups = MULTICAST_GROUPS.iter().fold(0, |mask, group| mask | 1 << (group - 1));
         bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
         Ok(Self(socket))
     }
 
     /// Whether anything may have changed since the last call. An overflow or any other error counts as a change.
     #[must_use]
-    pub fn take_changed(&self) -> bool {
+    pub fn take_change_notifications(&self) -> bool {
         let read = || recv(self.0.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT);
-        (0..READS_MAX).take_while(|_| read() != Err(Errno::EAGAIN)).count() > 0
+        (0..READS_PER_CALL_MAX).take_while(|_| read() != Err(Errno::EAGAIN)).count() > 0
     }
 }

@@ -33,9 +33,9 @@ impl PeerConnection {
 
     /// The users that may be answering: the listener's creator for a Unix socket, or the current listeners for TCP.
     /// Empty if the kernel does not know, as for a remote host.
-    pub fn uids(&self) -> io::Result<Vec<u32>> {
+    pub fn peer_uids(&self) -> io::Result<Vec<u32>> {
         match self.0.peer_addr()?.as_socket() {
-            Some(address) => listeners::uids(address),
+            Some(address) => listeners::listener_uids(address),
             None => Ok(vec![getsockopt(&self.0, sockopt::PeerCredentials)?.uid()]),
         }
     }
@@ -86,10 +86,13 @@ mod tests {
         let path = dir.path().join("1981.sock");
         let _unix = UnixListener::bind(&path).unwrap();
         let peer = PeerConnection::connect_unix(&path, TIMEOUT).unwrap();
-        assert_eq!((peer.uids().unwrap(), peer.pid()), (vec![current_uid()], i32::try_from(std::process::id()).ok()));
+        assert_eq!(
+            (peer.peer_uids().unwrap(), peer.pid()),
+            (vec![current_uid()], i32::try_from(std::process::id()).ok())
+        );
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let peer = PeerConnection::connect_tcp(tcp.local_addr().unwrap(), TIMEOUT).unwrap();
-        assert_eq!((peer.uids().unwrap(), peer.pid()), (vec![current_uid()], None));
+        assert_eq!((peer.peer_uids().unwrap(), peer.pid()), (vec![current_uid()], None));
     }
 
     #[test]

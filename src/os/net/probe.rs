@@ -17,7 +17,7 @@ use crate::os::entropy;
 
 /// The next host is tried if the previous one has not responded for this long. A connection that is not yet established
 /// can be abandoned without sshd noticing.
-const HEAD_START: Duration = Duration::from_millis(100);
+const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 
 /// A host that has not responded by then is silent; the kernel would retransmit only after a second. This is also the
 /// longest exclusive wait for a banner.
@@ -35,14 +35,14 @@ const PARTIAL_BANNER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// If all hosts that accept connections close them, they are retried for this long. An overloaded sshd (MaxStartups)
 /// recovers once pending logins finish, and a penalty (PerSourcePenalties) lasts at least 15 s.
-const RETRY_PERIOD: Duration = Duration::from_secs(20);
+const RETRY_TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// The user is told about the retries after this long.
 const RETRY_NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// The first and the longest pause between retries, which doubles. Each is jittered by ±50% so that rejected clients do
 /// not return together.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const INITIAL_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(800);
 
 /// A server that sends more bytes before its banner is not sshd. OpenSSH's client tolerates 1,024 lines, but no sshd
@@ -50,7 +50,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(800);
 const PRE_BANNER_BYTES_MAX: usize = 8 << 10;
 
 /// The longest quotation of a server's message.
-const QUOTED_MESSAGE_MAX: usize = 80;
+const SERVER_MESSAGE_LEN_MAX: usize = 80;
 
 /// The prefix of an ssh banner (RFC 4253, 4.2).
 const BANNER_PREFIX: &[u8] = b"SSH-";
@@ -103,13 +103,13 @@ pub fn find_first_responsive(
     mut target: impl FnMut(usize) -> ProbeTarget,
     on_retry: impl FnOnce(&[ProbeResult]),
 ) -> ProbeOutcome {
-    let mut race = Race::new(count);
+    let mut race = ConnectionRace::new(count);
     let indices: Vec<usize> = (0..count).collect();
     let mut connection = race.run(&indices, &mut target);
     let started = Instant::now();
     let mut on_retry = Some(on_retry);
-    let mut pause = RETRY_PAUSE;
-    while race.is_undecided() && started.elapsed() < RETRY_PERIOD {
+    let mut pause = INITIAL_RETRY_PAUSE;
+    while race.is_undecided() && started.elapsed() < RETRY_TIME_LIMIT {
         let was_closed = |index: &usize| matches!(race.results[*index], ProbeResult::Closed(_));
         let retry_indices: Vec<usize> = indices.iter().copied().filter(was_closed).collect();
         if retry_indices.is_empty() {
@@ -133,7 +133,7 @@ fn jittered(pause: Duration) -> Duration {
 }
 
 /// The state of all attempts.
-struct Race {
+struct ConnectionRace {
     results: Vec<ProbeResult>,
     /// The target of each host that has had its turn.
     targets: Vec<Option<ProbeTarget>>,
@@ -156,7 +156,7 @@ impl ProbeQueue<'_> {
     }
 }
 
-impl Race {
+impl ConnectionRace {
     fn new(count: usize) -> Self {
         Self { results: vec![ProbeResult::NotTried; count], targets: vec![None; count], attempts: Vec::new() }
     }
@@ -188,7 +188,7 @@ impl Race {
                     || self.attempts.iter().any(|attempt| attempt.is_connected);
                 let connect_timeout = if has_alternative { ATTEMPT_TIMEOUT } else { LAST_ATTEMPT_TIMEOUT };
                 self.wait(queue.is_empty(), connect_timeout);
-                if let Some(attempt) = self.pick_winner(queue.is_empty(), connect_timeout) {
+                if let Some(attempt) = self.choose_responsive_connection(queue.is_empty(), connect_timeout) {
                     self.attempts.clear();
                     self.results[attempt.index] = ProbeResult::Chosen;
                     return Some(attempt.stream);
@@ -199,7 +199,7 @@ impl Race {
 
     /// When the next attempt is due, or `None` for now because none is pending.
     fn next_attempt_at(&self) -> Option<Instant> {
-        self.attempts.iter().map(|attempt| attempt.deadline(HEAD_START)).max()
+        self.attempts.iter().map(|attempt| attempt.deadline(NEXT_ATTEMPT_DELAY)).max()
     }
 
     /// Moves on to the next address or the next host.
@@ -228,21 +228,21 @@ impl Race {
     }
 
     /// Chooses a host that sent a banner or, if `is_last`, one that still holds its connection.
-    fn pick_winner(&mut self, is_last: bool, connect_timeout: Duration) -> Option<ProbeConnection> {
+    fn choose_responsive_connection(&mut self, is_last: bool, connect_timeout: Duration) -> Option<ProbeConnection> {
         let mut position = 0;
         while position < self.attempts.len() {
             let attempt = &mut self.attempts[position];
             match attempt.progress() {
-                Progress::Pending => position += 1,
-                Progress::BannerReceived => return Some(self.attempts.remove(position)),
-                Progress::Connected => {
+                ConnectionProgress::Pending => position += 1,
+                ConnectionProgress::BannerReceived => return Some(self.attempts.remove(position)),
+                ConnectionProgress::Connected => {
                     (attempt.is_connected, attempt.started) = (true, Instant::now());
                     self.results[attempt.index] = ProbeResult::NoBanner;
                     // Keep only one connection. Those not yet established have not been seen by sshd.
                     self.attempts.retain(|attempt| attempt.is_connected);
                     position = 0;
                 }
-                Progress::Ended(result) => {
+                ConnectionProgress::Ended(result) => {
                     self.results[attempt.index] = result;
                     self.attempts.remove(position);
                 }
@@ -289,7 +289,7 @@ struct ProbeConnection {
 }
 
 /// The progress of a connection.
-enum Progress {
+enum ConnectionProgress {
     Pending,
     Connected,
     BannerReceived,
@@ -316,39 +316,39 @@ impl ProbeConnection {
         PollFd::new(self.stream.as_fd(), if self.is_connected { PollFlags::POLLIN } else { PollFlags::POLLOUT })
     }
 
-    fn progress(&mut self) -> Progress {
+    fn progress(&mut self) -> ConnectionProgress {
         if self.is_connected {
-            return self.peek_banner().unwrap_or_else(|_| self.closed_progress());
+            return self.peek_banner().unwrap_or_else(|_| self.progress_after_close());
         }
         match self.stream.take_error() {
-            Ok(Some(_)) | Err(_) => Progress::Ended(ProbeResult::Refused),
-            Ok(None) if self.stream.peer_addr().is_ok() => Progress::Connected,
-            Ok(None) => Progress::Pending,
+            Ok(Some(_)) | Err(_) => ConnectionProgress::Ended(ProbeResult::Refused),
+            Ok(None) if self.stream.peer_addr().is_ok() => ConnectionProgress::Connected,
+            Ok(None) => ConnectionProgress::Pending,
         }
     }
 
     /// Peeks at the received data. The banner is left for ssh to read; earlier lines, which ssh would skip, are
     /// consumed.
-    fn peek_banner(&mut self) -> io::Result<Progress> {
+    fn peek_banner(&mut self) -> io::Result<ConnectionProgress> {
         self.has_partial_banner = false;
         loop {
             let mut peeked = [0; 256];
             let length = match self.stream.peek(&mut peeked) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Progress::Pending),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(ConnectionProgress::Pending),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 length => length?,
             };
             let peeked = &peeked[..length];
             if peeked.is_empty() || self.preamble.len() > PRE_BANNER_BYTES_MAX {
-                return Ok(self.closed_progress());
+                return Ok(self.progress_after_close());
             }
             let is_line_start = self.preamble.last().is_none_or(|last| *last == b'\n');
             if is_line_start && peeked.starts_with(BANNER_PREFIX) {
-                return Ok(Progress::BannerReceived);
+                return Ok(ConnectionProgress::BannerReceived);
             }
             if is_line_start && BANNER_PREFIX.starts_with(peeked) {
                 self.has_partial_banner = true;
-                return Ok(Progress::Pending);
+                return Ok(ConnectionProgress::Pending);
             }
             let line_length = peeked.iter().position(|byte| *byte == b'\n').map_or(length, |end| end + 1);
             let mut line = vec![0; line_length];
@@ -357,10 +357,10 @@ impl ProbeConnection {
         }
     }
 
-    fn closed_progress(&self) -> Progress {
+    fn progress_after_close(&self) -> ConnectionProgress {
         let preamble = String::from_utf8_lossy(&self.preamble);
         let line = preamble.lines().next().unwrap_or_default().trim();
-        Progress::Ended(ProbeResult::Closed(line.chars().take(QUOTED_MESSAGE_MAX).collect()))
+        ConnectionProgress::Ended(ProbeResult::Closed(line.chars().take(SERVER_MESSAGE_LEN_MAX).collect()))
     }
 }
 
@@ -380,7 +380,7 @@ mod tests {
     }
 
     /// Sends the text and holds the connection.
-    fn sending_server(host: u8, text: &'static [&'static str]) -> SocketAddr {
+    fn spawn_server_that_sends(host: u8, text: &'static [&'static str]) -> SocketAddr {
         spawn_server(host, move |mut stream| {
             for piece in text {
                 stream.write_all(piece.as_bytes()).unwrap();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     /// Sends the text and closes the connection.
-    fn closing_server(host: u8, text: &'static str) -> SocketAddr {
+    fn spawn_server_that_closes(host: u8, text: &'static str) -> SocketAddr {
         spawn_server(host, move |mut stream| {
             let _ = stream.write_all(text.as_bytes());
         })
@@ -423,7 +423,7 @@ mod tests {
 
     #[test]
     fn first_host_with_banner_wins_and_banner_stays_unread() {
-        let outcome = race(&to_targets(&[sending_server(1, &["SSH-2.0-x\r\n"]), closed_port()]));
+        let outcome = race(&to_targets(&[spawn_server_that_sends(1, &["SSH-2.0-x\r\n"]), closed_port()]));
         assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
         let mut banner = [0; 11];
         let mut connection = outcome.connection.unwrap();
@@ -436,7 +436,7 @@ mod tests {
     fn accepts_fragmented_banner_after_other_lines() {
         for text in [&["SS", "H-2.0-x\r\n"][..], &["hello\r\nSSH", "-2.0-x\r\n"], &["half a ", "line\n", "SSH-2.0-x\n"]]
         {
-            let outcome = race(&to_targets(&[sending_server(1, text)]));
+            let outcome = race(&to_targets(&[spawn_server_that_sends(1, text)]));
             assert_eq!(outcome.results, [ProbeResult::Chosen], "{text:?}");
         }
     }
@@ -444,8 +444,9 @@ mod tests {
     #[test]
     fn skips_refusing_closing_and_silent_hosts() {
         let (listener, _backlog, silent) = silent_server();
-        let overloaded = closing_server(2, "Not allowed at this time\r\n");
-        let (closes_silently, healthy) = (closing_server(3, ""), sending_server(4, &["SSH-2.0-x\r\n"]));
+        let overloaded = spawn_server_that_closes(2, "Not allowed at this time\r\n");
+        let (closes_silently, healthy) =
+            (spawn_server_that_closes(3, ""), spawn_server_that_sends(4, &["SSH-2.0-x\r\n"]));
         let start = Instant::now();
         let outcome = race(&to_targets(&[closed_port(), overloaded, closes_silently, silent, healthy]));
         let message = "Not allowed at this time".to_owned();
@@ -457,19 +458,23 @@ mod tests {
             ProbeResult::Chosen,
         ];
         assert_eq!(outcome.results, expected);
-        assert!(start.elapsed() >= HEAD_START, "{:?}", start.elapsed());
+        assert!(start.elapsed() >= NEXT_ATTEMPT_DELAY, "{:?}", start.elapsed());
         drop(listener);
     }
 
     #[test]
     fn host_without_banner_is_last_resort() {
-        let outcome = race(&to_targets(&[sending_server(1, &[]), sending_server(2, &["SSH-2.0-x\r\n"])]));
+        let outcome =
+            race(&to_targets(&[spawn_server_that_sends(1, &[]), spawn_server_that_sends(2, &["SSH-2.0-x\r\n"])]));
         assert_eq!(outcome.results, [ProbeResult::NoBanner, ProbeResult::Chosen]);
         // If two hosts behave like this, others would do no better.
-        let outcome =
-            race(&to_targets(&[sending_server(1, &[]), sending_server(2, &[]), sending_server(3, &["SSH-2.0-x\r\n"])]));
+        let outcome = race(&to_targets(&[
+            spawn_server_that_sends(1, &[]),
+            spawn_server_that_sends(2, &[]),
+            spawn_server_that_sends(3, &["SSH-2.0-x\r\n"]),
+        ]));
         assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NoBanner, ProbeResult::NotTried]);
-        let outcome = race(&to_targets(&[closed_port(), sending_server(1, &["one moment\r\n"])]));
+        let outcome = race(&to_targets(&[closed_port(), spawn_server_that_sends(1, &["one moment\r\n"])]));
         assert_eq!(outcome.results, [ProbeResult::Refused, ProbeResult::Chosen]);
         assert!(outcome.connection.is_some());
     }
@@ -489,14 +494,14 @@ mod tests {
 
     #[test]
     fn tries_all_addresses_before_next_host() {
-        let healthy = sending_server(2, &["SSH-2.0-x\r\n"]);
+        let healthy = spawn_server_that_sends(2, &["SSH-2.0-x\r\n"]);
         let outcome =
             race(&[ProbeTarget::Addresses(vec![closed_port(), healthy]), ProbeTarget::Addresses(vec![closed_port()])]);
         assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
     }
 
     #[test]
-    fn unprobed_host_is_chosen_in_order() {
+    fn host_needing_no_probe_is_chosen_in_rank_order() {
         let outcome = race(&[ProbeTarget::SkipProbe, ProbeTarget::Addresses(vec![closed_port()])]);
         assert_eq!(
             (outcome.results, outcome.connection.is_none()),
@@ -505,7 +510,7 @@ mod tests {
         let outcome =
             race(&[ProbeTarget::Unreachable, ProbeTarget::Addresses(vec![closed_port()]), ProbeTarget::SkipProbe]);
         assert_eq!(outcome.results, [ProbeResult::Unreachable, ProbeResult::Refused, ProbeResult::Chosen]);
-        let healthy = sending_server(1, &["", "SSH-2.0-x\r\n"]);
+        let healthy = spawn_server_that_sends(1, &["", "SSH-2.0-x\r\n"]);
         let outcome = race(&[ProbeTarget::Addresses(vec![healthy]), ProbeTarget::SkipProbe]);
         assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
     }

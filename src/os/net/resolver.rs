@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use crossbeam::channel::{self, Receiver};
 
 /// The number of lookup threads. At 5 ms per lookup, a thousand names take 0.2 s.
-const WORKERS_MAX: usize = 32;
+const RESOLVER_THREADS_MAX: usize = 32;
 
 /// A name, and its addresses in the resolver's order of preference.
-type Answer = (String, io::Result<Vec<SocketAddr>>);
+type ResolvedName = (String, io::Result<Vec<SocketAddr>>);
 
 /// Lookups in progress. The resolver has no timeout of its own, so they run on threads that are abandoned if it hangs.
 #[derive(Debug)]
-pub struct Lookup(Receiver<Answer>);
+pub struct PendingNameLookups(Receiver<ResolvedName>);
 
-impl Lookup {
+impl PendingNameLookups {
     /// Starts to resolve `names` concurrently.
     pub fn start(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let ((name_sender, pending), (sender, answers)) = (channel::unbounded::<String>(), channel::unbounded());
@@ -26,7 +26,7 @@ impl Lookup {
             // The receiver is still in scope.
             let _ = name_sender.send(name.into());
         }
-        for _ in 0..pending.len().min(WORKERS_MAX) {
+        for _ in 0..pending.len().min(RESOLVER_THREADS_MAX) {
             let (pending, sender) = (pending.clone(), sender.clone());
             thread::spawn(move || {
                 pending.try_iter().try_for_each(|name| {
@@ -39,7 +39,7 @@ impl Lookup {
     }
 
     /// The answers that arrive within `timeout`. The ports are zero.
-    pub fn answers(self, timeout: Duration) -> impl Iterator<Item = Answer> {
+    pub fn answers(self, timeout: Duration) -> impl Iterator<Item = ResolvedName> {
         let deadline = Instant::now() + timeout;
         std::iter::from_fn(move || self.0.recv_deadline(deadline).ok())
     }
@@ -55,7 +55,7 @@ impl Lookup {
 /// `timeout`.
 #[must_use]
 pub fn resolve_all(names: BTreeSet<String>, timeout: Duration) -> BTreeMap<String, Vec<IpAddr>> {
-    Lookup::start(names).answers(timeout).map(|(name, result)| (name, canonical_ips(result))).collect()
+    PendingNameLookups::start(names).answers(timeout).map(|(name, result)| (name, canonical_ips(result))).collect()
 }
 
 fn canonical_ips(result: io::Result<Vec<SocketAddr>>) -> Vec<IpAddr> {
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_timeout_returns_immediately() {
+    fn lookup_with_zero_timeout_returns_immediately() {
         let names = (0..1000).map(|number| format!("host{number}.invalid")).collect();
         let started = Instant::now();
         let _ = resolve_all(names, Duration::ZERO);

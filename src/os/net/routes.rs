@@ -39,12 +39,12 @@ impl Route {
     }
 
     /// Whether the route is for a directly attached subnet, without a gateway.
-    fn is_direct(&self) -> bool {
+    fn is_directly_connected(&self) -> bool {
         self.gateway.is_unspecified() && self.prefix_length() >= PREFIX_LENGTH_MIN
     }
 
-    fn is_direct_to(&self, address: Ipv4Addr) -> bool {
-        self.is_direct() && address & self.mask == self.network
+    fn is_directly_connected_to(&self, address: Ipv4Addr) -> bool {
+        self.is_directly_connected() && address & self.mask == self.network
     }
 
     /// The source address that this host uses on the route.
@@ -62,10 +62,10 @@ impl Route {
 /// The addresses of all interfaces that are up, with their interface names. Each interface's source address comes
 /// first.
 pub(super) fn addresses() -> Vec<(String, IpAddr)> {
-    let routes: Vec<Route> = read_table("route").lines().filter_map(Route::parse).collect();
+    let routes: Vec<Route> = read_proc_net_file("route").lines().filter_map(Route::parse).collect();
     let sources: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source_address).collect();
-    let v4 = assign_interfaces(parse_local_v4(&read_table("fib_trie")), &routes, &sources).into_iter();
-    let v6 = read_table("if_inet6");
+    let v4 = assign_interfaces(parse_local_v4(&read_proc_net_file("fib_trie")), &routes, &sources).into_iter();
+    let v6 = read_proc_net_file("if_inet6");
     let v6 = v6.lines().filter_map(parse_inet6_line).map(|(interface, address, _)| (interface, address.into()));
     v4.map(|(interface, address)| (interface, address.into())).chain(v6).collect()
 }
@@ -73,18 +73,22 @@ pub(super) fn addresses() -> Vec<(String, IpAddr)> {
 /// The subnets of the interfaces that are up, each as an address and a prefix length.
 #[must_use]
 pub fn networks() -> Vec<(IpAddr, u8)> {
-    parse_networks(&parse_local_v4(&read_table("fib_trie")), &read_table("route"), &read_table("if_inet6"))
+    parse_networks(
+        &parse_local_v4(&read_proc_net_file("fib_trie")),
+        &read_proc_net_file("route"),
+        &read_proc_net_file("if_inet6"),
+    )
 }
 
 /// Whether loopback is the only interface, counting those that are down, so that no network will appear.
 #[must_use]
 pub fn has_only_loopback() -> bool {
-    let table = read_table("dev");
+    let table = read_proc_net_file("dev");
     let mut names = table.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
     !table.is_empty() && names.all(|name| name == LOOPBACK)
 }
 
-fn read_table(name: &str) -> String {
+fn read_proc_net_file(name: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default()
 }
 
@@ -92,7 +96,8 @@ fn read_table(name: &str) -> String {
 /// subnet.
 fn parse_networks(local_addresses: &[Ipv4Addr], v4: &str, v6: &str) -> Vec<(IpAddr, u8)> {
     let loopback = local_addresses.iter().filter(|address| address.is_loopback()).map(|address| ((*address).into(), 8));
-    let has_local_address = |route: &Route| local_addresses.iter().any(|address| route.is_direct_to(*address));
+    let has_local_address =
+        |route: &Route| local_addresses.iter().any(|address| route.is_directly_connected_to(*address));
     let v4 = v4.lines().filter_map(Route::parse).filter(has_local_address);
     let v4 =
         loopback.chain(v4.filter_map(|route| Some((route.network.into(), route.prefix_length().try_into().ok()?))));
@@ -131,8 +136,9 @@ fn assign_interfaces(
 ) -> Vec<(String, Ipv4Addr)> {
     let mut assigned: Vec<(bool, String, Ipv4Addr)> = Vec::new();
     for address in local_addresses {
-        let score =
-            |route: &Route, source| (source == Some(address), route.is_direct_to(address), route.prefix_length());
+        let score = |route: &Route, source| {
+            (source == Some(address), route.is_directly_connected_to(address), route.prefix_length())
+        };
         let scored = routes.iter().zip(sources).map(|(route, source)| (score(route, *source), route));
         // Among equals, the first wins.
         let best = scored
@@ -178,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn assigns_addresses_by_source_then_subnet() {
+    fn address_maps_to_interface_by_source_then_subnet() {
         let route = |interface: &str, network: [u8; 4], gateway: [u8; 4], mask: [u8; 4]| Route {
             interface: interface.to_owned(),
             network: network.into(),

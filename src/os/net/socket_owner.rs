@@ -10,11 +10,11 @@ use crate::os::clock;
 
 /// Reading a table of this many connections takes 10 ms. Reads may use at most a tenth of the time, so that a user with
 /// ten thousand connections cannot starve other clients.
-const LARGE_TABLE_ENTRIES: usize = 5_000;
-const COOLDOWN_FACTOR: u32 = 10;
+const LARGE_TCP_TABLE_ENTRIES: usize = 5_000;
+const PAUSE_TO_READ_TIME_RATIO: u32 = 10;
 
 /// No table is read before this time on the process's clock.
-static COOLDOWN_UNTIL: AtomicI64 = AtomicI64::new(i64::MIN);
+static NEXT_TABLE_READ_TIME: AtomicI64 = AtomicI64::new(i64::MIN);
 
 /// The owner of the socket at `peer` that is connected to `local`. `None` if it is remote, if it is orphaned (it would
 /// appear as root's), or if the rate limit forbids reading the table.
@@ -25,7 +25,7 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
         return None;
     }
     let started = clock::now();
-    if started.as_micros() < COOLDOWN_UNTIL.load(Ordering::Relaxed) {
+    if started.as_micros() < NEXT_TABLE_READ_TIME.load(Ordering::Relaxed) {
         return None;
     }
     let is_same_address = |left: SocketAddr, right: SocketAddr| {
@@ -37,9 +37,10 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     let entries = tcp_sockets().ok()?;
     let user =
         entries.iter().filter(|entry| entry.inode != 0).find(|entry| is_peer_socket(entry)).map(|entry| entry.uid);
-    if entries.len() >= LARGE_TABLE_ENTRIES {
+    if entries.len() >= LARGE_TCP_TABLE_ENTRIES {
         let now = clock::now();
-        COOLDOWN_UNTIL.store(now.after(now.since(started) * COOLDOWN_FACTOR).as_micros(), Ordering::Relaxed);
+        NEXT_TABLE_READ_TIME
+            .store(now.after(now.since(started) * PAUSE_TO_READ_TIME_RATIO).as_micros(), Ordering::Relaxed);
     }
     user
 }

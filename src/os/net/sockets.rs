@@ -28,15 +28,15 @@ const RECEIVE_BUFFER_SIZE: usize = 1 << 20;
 const SEND_BUFFER_SIZE: usize = 1 << 20;
 
 /// Attempts to bind a port, and the pause between them. A daemon that was just killed may still hold it.
-const BIND_PAUSE: Duration = Duration::from_millis(20);
-const BIND_TRIES: u32 = 25;
+const BIND_RETRY_PAUSE: Duration = Duration::from_millis(20);
+const BIND_ATTEMPTS_MAX: u32 = 25;
 
 /// The receive size. A longer datagram is not peermon's; it is truncated and fails to decrypt.
 const DATAGRAM_BUFFER_SIZE: usize = 2048;
 
 /// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
 /// nothing.
-const BACKLOG_THRESHOLD: Duration = Duration::from_millis(1);
+const BACKLOG_QUEUE_DELAY_MIN: Duration = Duration::from_millis(1);
 
 /// Where to listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub enum SocketEvent<'a> {
         /// The datagram's destination.
         address: SocketAddr,
         /// The quoted start of the datagram, which may be empty.
-        quoted: &'a [u8],
+        original_payload: &'a [u8],
     },
 }
 
@@ -104,7 +104,7 @@ struct GossipSocket {
     /// The socket options that the kernel does not support.
     unsupported_options: Vec<&'static str>,
     /// The kernel's count of datagrams that found the socket full.
-    drops: AtomicU32,
+    dropped_datagrams: AtomicU32,
 }
 
 /// A receive buffer. Each receiving thread has its own.
@@ -212,7 +212,7 @@ impl GossipSockets {
     /// The number of datagrams dropped since startup because a socket was full.
     #[must_use]
     pub fn kernel_drops(&self) -> u64 {
-        self.all_sockets().map(|socket| u64::from(socket.drops.load(Ordering::Relaxed))).sum()
+        self.all_sockets().map(|socket| u64::from(socket.dropped_datagrams.load(Ordering::Relaxed))).sum()
     }
 }
 
@@ -243,13 +243,13 @@ impl GossipSocket {
             options.into_iter().filter(|(_, result)| result.is_err()).map(|(name, _)| name).collect();
         let mut tries = 1;
         while let Err(error) = socket.bind(&address.into()) {
-            if error.kind() != io::ErrorKind::AddrInUse || tries == BIND_TRIES {
+            if error.kind() != io::ErrorKind::AddrInUse || tries == BIND_ATTEMPTS_MAX {
                 return Err(error);
             }
             tries += 1;
-            thread::sleep(BIND_PAUSE);
+            thread::sleep(BIND_RETRY_PAUSE);
         }
-        Ok(Self { socket, is_v6: address.is_ipv6(), unsupported_options, drops: AtomicU32::new(0) })
+        Ok(Self { socket, is_v6: address.is_ipv6(), unsupported_options, dropped_datagrams: AtomicU32::new(0) })
     }
 
     fn for_family(sockets: &[Self], to: SocketAddr) -> io::Result<&Self> {
@@ -260,7 +260,7 @@ impl GossipSocket {
     fn receive(&self, buffer: &mut ReceiveBuffer, limit: usize, on_event: &mut impl FnMut(SocketEvent<'_>)) {
         for _ in 0..limit {
             match self.receive_one(buffer, on_event) {
-                Ok(Some(queue_delay)) if queue_delay < BACKLOG_THRESHOLD => return,
+                Ok(Some(queue_delay)) if queue_delay < BACKLOG_QUEUE_DELAY_MIN => return,
                 Err(Errno::EAGAIN) => return,
                 // Other errors are interruptions, or concern an earlier send and are also in the error queue.
                 Ok(_) | Err(_) => {}
@@ -294,7 +294,9 @@ impl GossipSocket {
                 ControlMessageOwned::Ipv6PacketInfo(info) => {
                     to = Some(IpAddr::from(Ipv6Addr::from(info.ipi6_addr.s6_addr)));
                 }
-                ControlMessageOwned::RxqOvfl(drops) => self.drops.store(drops, Ordering::Relaxed),
+                ControlMessageOwned::RxqOvfl(dropped_datagrams) => {
+                    self.dropped_datagrams.store(dropped_datagrams, Ordering::Relaxed)
+                }
                 _ => {}
             }
         }
@@ -329,7 +331,7 @@ impl GossipSocket {
             });
             let (address, length) = (message.address.as_ref().and_then(socket_address), message.bytes);
             if let (true, Some(address)) = (is_refused, address) {
-                on_event(SocketEvent::Refused { address, quoted: &buffer.bytes[..length] });
+                on_event(SocketEvent::Refused { address, original_payload: &buffer.bytes[..length] });
             }
         }
     }
@@ -403,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_is_sent_from_request_destination() {
+    fn reply_source_is_address_that_received_request() {
         let (sockets, port) = bind_free_ports(ListenAddress::All);
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -430,11 +432,11 @@ mod tests {
     }
 
     /// The unreachable addresses reported to `sockets`, with the quoted bytes.
-    fn read_refusals(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
+    fn read_port_unreachable_errors(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
         let (mut buffer, mut refusals) = (ReceiveBuffer::default(), Vec::new());
         sockets.receive(&mut buffer, 10, |_| true, |event| panic!("{event:?}"));
         sockets.receive_errors(&mut buffer, 10, |event| match event {
-            SocketEvent::Refused { address, quoted } => refusals.push((address, quoted.to_vec())),
+            SocketEvent::Refused { address, original_payload } => refusals.push((address, original_payload.to_vec())),
             SocketEvent::Datagram { .. } => panic!("{event:?}"),
         });
         refusals
@@ -446,7 +448,7 @@ mod tests {
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         sockets.send(closed, b"anybody?").unwrap();
         wait_for_input(&sockets);
-        assert_eq!(read_refusals(&sockets), [(closed, b"anybody?".to_vec())]);
+        assert_eq!(read_port_unreachable_errors(&sockets), [(closed, b"anybody?".to_vec())]);
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         sockets.send(peer.local_addr().unwrap(), b"still there").unwrap();
     }
@@ -460,7 +462,7 @@ mod tests {
         wait_for_input(&sockets);
         sockets.send(peer.local_addr().unwrap(), b"takes the error").unwrap();
         wait_for_input(&sockets);
-        assert_eq!(read_refusals(&sockets), [(closed, b"anybody?".to_vec())]);
+        assert_eq!(read_port_unreachable_errors(&sockets), [(closed, b"anybody?".to_vec())]);
         let mut poll_fds: Vec<PollFd> = sockets.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         assert_eq!(poll(&mut poll_fds, PollTimeout::ZERO).unwrap(), 0, "{poll_fds:?}");
     }

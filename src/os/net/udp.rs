@@ -16,7 +16,7 @@ pub struct UdpSocket {
     /// The inode, which identifies its process.
     pub inode: u64,
     /// Datagrams that it lost because it was full.
-    pub drops: u64,
+    pub dropped_datagrams: u64,
 }
 
 /// All visible sockets in this network namespace.
@@ -35,14 +35,14 @@ pub fn parse_sockets(table: &str) -> impl Iterator<Item = UdpSocket> {
 #[must_use]
 pub fn parse_socket(line: &str) -> Option<UdpSocket> {
     let columns: Vec<&str> = line.split_ascii_whitespace().take(13).collect();
-    let [_, local, _, _, _, _, _, uid, _, inode, _, _, drops] = columns[..] else { return None };
+    let [_, local, _, _, _, _, _, uid, _, inode, _, _, dropped_datagrams] = columns[..] else { return None };
     let (ip, port) = local.split_once(':')?;
     Some(UdpSocket {
         address: parse_hex_ip(ip)?,
         port: u16::from_str_radix(port, 16).ok()?,
         uid: uid.parse().ok()?,
         inode: inode.parse().ok()?,
-        drops: drops.parse().ok()?,
+        dropped_datagrams: dropped_datagrams.parse().ok()?,
     })
 }
 
@@ -68,9 +68,9 @@ pub struct UdpCounters {
     /// Datagrams delivered.
     pub received: u64,
     /// Datagrams dropped because any socket was full.
-    pub overflowed: u64,
+    pub receive_buffer_drops: u64,
     /// Damaged datagrams.
-    pub damaged: u64,
+    pub damaged_datagrams: u64,
 }
 
 /// The counters of this network namespace.
@@ -90,8 +90,8 @@ pub fn parse_counters(text: &str) -> UdpCounters {
     };
     UdpCounters {
         received: value("InDatagrams").unwrap_or(0),
-        overflowed: value("RcvbufErrors").unwrap_or(0),
-        damaged: value("InCsumErrors").unwrap_or(0),
+        receive_buffer_drops: value("RcvbufErrors").unwrap_or(0),
+        damaged_datagrams: value("InCsumErrors").unwrap_or(0),
     }
 }
 
@@ -113,12 +113,12 @@ mod tests {
         let flood = Socket::bind("127.0.0.1:0").unwrap();
         let found =
             || sockets().into_iter().find(|found| (found.address, found.port) == (address.ip(), address.port()));
-        assert_eq!(found().map(|found| (found.uid, found.drops)), Some((current_uid(), 0)));
+        assert_eq!(found().map(|found| (found.uid, found.dropped_datagrams)), Some((current_uid(), 0)));
         for _ in 0..100 {
             flood.send_to(&[0; 1_000], address).unwrap();
         }
-        assert!(found().unwrap().drops > 0);
-        assert!(counters().overflowed > 0);
+        assert!(found().unwrap().dropped_datagrams > 0);
+        assert!(counters().receive_buffer_drops > 0);
     }
 
     #[test]
@@ -126,13 +126,13 @@ mod tests {
         let text = "Tcp: InErrs InCsumErrors\nTcp: 7 7\n\
                     Udp: InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors SndbufErrors InCsumErrors\n\
                     Udp: 1000 2 3 4 5 6 8\nUdpLite: InDatagrams\nUdpLite: 9\n";
-        assert_eq!(parse_counters(text), UdpCounters { received: 1000, overflowed: 5, damaged: 8 });
+        assert_eq!(parse_counters(text), UdpCounters { received: 1000, receive_buffer_drops: 5, damaged_datagrams: 8 });
         assert_eq!(parse_counters("Udp: InDatagrams\n"), UdpCounters::default());
     }
 
     proptest! {
         #[test]
-        fn arbitrary_input_does_not_panic(text in "((Udp:)?.{0,40}[ 0-9A-F:]{0,90}\n){0,4}") {
+        fn udp_table_parsers_never_panic(text in "((Udp:)?.{0,40}[ 0-9A-F:]{0,90}\n){0,4}") {
             let _ = (parse_sockets(&text).count(), parse_counters(&text));
         }
     }

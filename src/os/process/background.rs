@@ -8,7 +8,7 @@ use std::process::Command;
 use procfs::process::{FDTarget, Process};
 
 /// Set in every job. Its value identifies the job.
-pub const JOB_VAR: &str = "PEERMON_JOB";
+pub const JOB_ENV_VAR: &str = "PEERMON_JOB";
 
 /// Set in a job that has a reservation. Its value is the request number.
 pub const RESERVATION_VAR: &str = "PEERMON_RESERVATION";
@@ -17,17 +17,17 @@ pub const RESERVATION_VAR: &str = "PEERMON_RESERVATION";
 pub const BACKGROUND_VAR: &str = "PEERMON_BACKGROUND";
 
 /// A job inherits its holder's pipe at or above this number, out of the way of shell redirections.
-pub const MIN_HOLDER_FD: RawFd = 100;
+pub const RESERVATION_PIPE_FD_MIN: RawFd = 100;
 
-/// Marks `command` as a background process. That process should call [`close_holder_pipes`].
+/// Marks `command` as a background process. That process should call [`close_reservation_pipes`].
 pub fn exclude_from_jobs(command: &mut Command) -> &mut Command {
-    command.env_remove(JOB_VAR).env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1")
+    command.env_remove(JOB_ENV_VAR).env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1")
 }
 
 /// Closes the holder pipes that this process has inherited. Call it at startup, before opening many files.
-pub fn close_holder_pipes() {
+pub fn close_reservation_pipes() {
     let open = Process::myself().and_then(|process| process.fd()).into_iter().flatten().flatten();
-    let pipes = open.filter(|file| file.fd >= MIN_HOLDER_FD && matches!(file.target, FDTarget::Pipe(_)));
+    let pipes = open.filter(|file| file.fd >= RESERVATION_PIPE_FD_MIN && matches!(file.target, FDTarget::Pipe(_)));
     for descriptor in pipes.map(|file| file.fd).collect::<Vec<_>>() {
         let _ = nix::unistd::close(descriptor);
     }

@@ -20,7 +20,7 @@ pub struct ProcessIdentity {
 impl ProcessIdentity {
     /// The identity of process `pid`, or `None` if it does not exist or is a zombie.
     #[must_use]
-    pub fn of(pid: u32) -> Option<Self> {
+    pub fn from_pid(pid: u32) -> Option<Self> {
         Self::from_stat(&Process::new(pid.cast_signed()).ok()?.stat().ok()?)
     }
 
@@ -33,7 +33,7 @@ impl ProcessIdentity {
     /// Whether this process, and not a later one with the same id, is running.
     #[must_use]
     pub fn is_running(self) -> bool {
-        Self::of(self.pid) == Some(self)
+        Self::from_pid(self.pid) == Some(self)
     }
 }
 
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_form_round_trips() {
+    fn process_identity_round_trips_through_text() {
         let identity = ProcessIdentity { pid: 77, start_time: 13_001 };
         assert_eq!((identity.to_string().as_str(), "77.13001".parse()), ("77.13001", Ok(identity)));
         for text in ["", "77", "77.", "self.1", "77.1.2"] {
@@ -80,8 +80,8 @@ mod tests {
     }
 
     #[test]
-    fn reused_pid_is_not_running() {
-        let identity = ProcessIdentity::of(process::id()).unwrap();
+    fn process_counts_as_exited_if_its_pid_is_reused() {
+        let identity = ProcessIdentity::from_pid(process::id()).unwrap();
         assert!(identity.is_running());
         assert!(!ProcessIdentity { start_time: identity.start_time + 1, ..identity }.is_running());
         assert!(!ProcessIdentity { pid: 99_999_999, ..identity }.is_running());
@@ -91,7 +91,7 @@ mod tests {
     fn zombie_has_no_identity() {
         let mut child = Command::new("true").spawn().unwrap();
         waitid(Id::Pid(Pid::from_raw(child.id().cast_signed())), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT).unwrap();
-        assert_eq!(ProcessIdentity::of(child.id()), None);
+        assert_eq!(ProcessIdentity::from_pid(child.id()), None);
         child.wait().unwrap();
     }
 

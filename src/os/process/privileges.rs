@@ -25,7 +25,7 @@ pub struct Account {
 
 /// Why privileges were not dropped. The process must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DropError {
+pub enum PrivilegeDropError {
     /// The kernel refused a step.
     #[error("cannot become user {USER}: {step}: {errno}")]
     Refused {
@@ -84,9 +84,9 @@ pub fn admin_gid() -> Option<u32> {
 
 /// Switches to `account` permanently (supplementary groups, group and user), then verifies the result. Call this before
 /// starting any thread.
-pub fn drop_to(account: Account) -> Result<(), DropError> {
+pub fn drop_privileges_to(account: Account) -> Result<(), PrivilegeDropError> {
     let (uid, gid) = (Uid::from_raw(account.uid), Gid::from_raw(account.gid));
-    let step_error = |step| move |errno| DropError::Refused { step, errno };
+    let step_error = |step| move |errno| PrivilegeDropError::Refused { step, errno };
     // Keep the administrators' group, for which the daemon creates a socket.
     let admin_group = admin_gid().map(Gid::from_raw);
     let groups: Vec<Gid> = std::iter::once(gid).chain(admin_group).collect();
@@ -94,7 +94,7 @@ pub fn drop_to(account: Account) -> Result<(), DropError> {
     setresgid(gid, gid, gid).map_err(step_error("setresgid"))?;
     setresuid(uid, uid, uid).map_err(step_error("setresuid"))?;
     prctl::set_no_new_privs().map_err(step_error("no_new_privs"))?;
-    verify_dropped(uid, gid, &groups)
+    verify_privileges_dropped(uid, gid, &groups)
 }
 
 /// How far to protect the process memory, which will hold the cluster key.
@@ -121,25 +121,25 @@ pub fn protect_memory(protection: MemoryProtection) {
     }
 }
 
-fn verify_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), DropError> {
-    let users = getresuid().map_err(|errno| DropError::Refused { step: "getresuid", errno })?;
-    let groups = getresgid().map_err(|errno| DropError::Refused { step: "getresgid", errno })?;
-    let supplementary = getgroups().map_err(|errno| DropError::Refused { step: "getgroups", errno })?;
+fn verify_privileges_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), PrivilegeDropError> {
+    let users = getresuid().map_err(|errno| PrivilegeDropError::Refused { step: "getresuid", errno })?;
+    let groups = getresgid().map_err(|errno| PrivilegeDropError::Refused { step: "getresgid", errno })?;
+    let supplementary = getgroups().map_err(|errno| PrivilegeDropError::Refused { step: "getgroups", errno })?;
     if [users.real, users.effective, users.saved] != [uid; 3] {
-        return Err(DropError::Incomplete("a previous user id remains"));
+        return Err(PrivilegeDropError::Incomplete("a previous user id remains"));
     }
     if [groups.real, groups.effective, groups.saved] != [gid; 3]
         || supplementary.iter().any(|group| !allowed.contains(group))
     {
-        return Err(DropError::Incomplete("a previous group id remains"));
+        return Err(PrivilegeDropError::Incomplete("a previous group id remains"));
     }
     if !uid.is_root() && setuid(Uid::from_raw(0)).is_ok() {
-        return Err(DropError::Incomplete("root privileges can be regained"));
+        return Err(PrivilegeDropError::Incomplete("root privileges can be regained"));
     }
     let status = procfs::process::Process::myself().and_then(|process| process.status());
     match status {
         Ok(status) if status.capprm | status.capeff | status.capamb.unwrap_or(0) != 0 => {
-            Err(DropError::Incomplete("capabilities remain"))
+            Err(PrivilegeDropError::Incomplete("capabilities remain"))
         }
         // Without /proc the checks above must do.
         Ok(_) | Err(_) => Ok(()),

@@ -14,7 +14,7 @@ use super::identity::ProcessIdentity;
 use crate::os::clock;
 
 /// Maximum processes scanned in a search, more than a busy login host has.
-const PROCESSES_MAX: usize = 20_000;
+const SCANNED_PROCESSES_MAX: usize = 20_000;
 
 /// How long a process may take to exit after SIGTERM, and how often that is checked.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ pub fn is_running(name: &str) -> bool {
 }
 
 fn visible_processes() -> impl Iterator<Item = proc::Process> {
-    proc::all_processes().into_iter().flatten().flatten().take(PROCESSES_MAX)
+    proc::all_processes().into_iter().flatten().flatten().take(SCANNED_PROCESSES_MAX)
 }
 
 /// Reads `comm`, because `stat` blocks while a process is stuck in exec.
@@ -83,7 +83,7 @@ pub fn is_alive(pid: u32) -> bool {
 
 /// Sends SIGTERM to process `pid` and waits until it has exited. SIGCONT lets a suspended process handle the signal.
 pub fn terminate(pid: u32) -> io::Result<()> {
-    let Some(process) = ProcessIdentity::of(pid) else { return Ok(()) };
+    let Some(process) = ProcessIdentity::from_pid(pid) else { return Ok(()) };
     for signal in [Signal::SIGTERM, Signal::SIGCONT] {
         match kill(Pid::from_raw(pid.cast_signed()), signal) {
             Ok(()) | Err(Errno::ESRCH) => {}

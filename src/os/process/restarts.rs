@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The pause after the second failure with the same cause. It doubles with each further one.
-const INITIAL_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// The longest pause, which bounds the recovery time after a fix. systemd's default start timeout is 90 s.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// The record of failed starts, stored in the service's runtime directory.
 #[derive(Clone, Debug)]
-pub struct FailedStarts(PathBuf);
+pub struct FailedStartCounter(PathBuf);
 
-impl FailedStarts {
+impl FailedStartCounter {
     /// The record of this service, or `None` if no service manager provided a directory.
     #[must_use]
     pub fn from_env() -> Option<Self> {
@@ -39,7 +39,9 @@ impl FailedStarts {
         let _ = fs::write(&self.0, format!("{}\n{reason}", count.saturating_add(1)));
         match count.checked_sub(1) {
             None => Duration::ZERO,
-            Some(doublings) => INITIAL_PAUSE.saturating_mul(2_u32.saturating_pow(doublings)).min(PAUSE_MAX),
+            Some(doublings) => {
+                INITIAL_RESTART_DELAY.saturating_mul(2_u32.saturating_pow(doublings)).min(RESTART_DELAY_MAX)
+            }
         }
     }
 
@@ -56,7 +58,7 @@ mod tests {
     #[test]
     fn repeated_failure_backs_off_up_to_30_seconds() {
         let dir = tempfile::tempdir().unwrap();
-        let starts = FailedStarts::in_dir(dir.path());
+        let starts = FailedStartCounter::in_dir(dir.path());
         let pauses = |reason: &str, count: usize| -> Vec<u64> {
             (0..count).map(|_| starts.record_failure(reason).as_secs()).collect()
         };
@@ -70,8 +72,8 @@ mod tests {
             assert_eq!(starts.record_failure("no port"), Duration::ZERO, "{corrupt}");
         }
         fs::write(dir.path().join("failed-starts"), "4294967295\nno port").unwrap();
-        assert_eq!(starts.record_failure("no port"), PAUSE_MAX);
-        let missing = FailedStarts::in_dir(&dir.path().join("no/such"));
+        assert_eq!(starts.record_failure("no port"), RESTART_DELAY_MAX);
+        let missing = FailedStartCounter::in_dir(&dir.path().join("no/such"));
         assert_eq!([missing.record_failure("x"), missing.record_failure("x")], [Duration::ZERO; 2]);
     }
 }

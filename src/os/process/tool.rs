@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crossbeam::channel;
 
 /// The limit on captured output.
-const OUTPUT_MAX: u64 = 1 << 20;
+const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
 /// The polling interval for a program's exit after it closes stdout. It has usually exited by then.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -24,7 +24,7 @@ pub fn capture_output(program: &str, args: &[&str], timeout: Duration) -> Option
     let (sender, receiver) = channel::unbounded();
     thread::spawn(move || {
         let mut bytes = Vec::new();
-        let _ = stdout.by_ref().take(OUTPUT_MAX).read_to_end(&mut bytes);
+        let _ = stdout.by_ref().take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes);
         let _ = sender.send(bytes);
     });
     let output = receiver.recv_timeout(timeout).ok();

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use super::filter::Filter;
 use super::policy::Policy;
-use crate::facts::{Presence, Pressure, drain_of, is_isolated};
+use crate::facts::{Pressure, UserPresence, drain_of, is_isolated};
 use crate::model::{HostName, HostNameError, HostState, HostView, NodeId};
 
 /// The memory stall percentage (PSI `full` over 10 s) at which a host is thrashing, so that another job would slow all
 /// of them.
-const MEMORY_PRESSURE_MAX: u8 = 20;
+const MEMORY_STALL_PERCENT_MAX: u8 = 20;
 
 /// A host as a user specifies it: an address, a full name, or a name without its domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl fmt::Display for HostPattern {
 
 /// The filters and the ranking policy of a request.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Criteria {
+pub struct SelectionCriteria {
     /// The ranking policy.
     pub policy: Policy,
     /// Hosts to exclude.
@@ -102,7 +102,7 @@ pub struct Criteria {
     pub filters: Vec<Filter>,
 }
 
-impl Criteria {
+impl SelectionCriteria {
     /// Ranks all available hosts by `policy`.
     #[must_use]
     pub fn any_host(policy: Policy) -> Self {
@@ -111,59 +111,59 @@ impl Criteria {
 
     /// Why `host` is not eligible, or `None` if it is.
     #[must_use]
-    pub fn exclusion_reason(&self, host: &HostView) -> Option<Exclusion> {
+    pub fn exclusion_reason(&self, host: &HostView) -> Option<ExclusionReason> {
         match host.state {
             HostState::Fresh | HostState::Late => {}
-            HostState::Suspect => return Some(Exclusion::Suspect),
-            HostState::Left => return Some(Exclusion::Left),
-            HostState::Dead => return Some(Exclusion::Dead),
+            HostState::Suspect => return Some(ExclusionReason::Suspect),
+            HostState::Left => return Some(ExclusionReason::Left),
+            HostState::Dead => return Some(ExclusionReason::Dead),
         }
         if host.collector {
-            return Some(Exclusion::Collector);
+            return Some(ExclusionReason::Collector);
         }
         if host.not_offered {
-            let is_console_in_use = Presence::from_host(host).is_some_and(|presence| presence.console);
+            let is_console_in_use = UserPresence::from_host(host).is_some_and(|presence| presence.console);
             return Some(match drain_of(host) {
-                Some(drain) => Exclusion::Drained(drain.reason),
-                None if is_console_in_use => Exclusion::ConsoleInUse,
-                None if is_isolated(host) => Exclusion::Isolated,
-                None => Exclusion::Unavailable,
+                Some(drain) => ExclusionReason::Drained(drain.reason),
+                None if is_console_in_use => ExclusionReason::ConsoleInUse,
+                None if is_isolated(host) => ExclusionReason::Isolated,
+                None => ExclusionReason::Unavailable,
             });
         }
         if host.load1_hundredths.is_none() {
-            return Some(Exclusion::LoadUnknown);
+            return Some(ExclusionReason::LoadUnknown);
         }
         if host.cores.is_none() {
-            return Some(Exclusion::CoresUnknown);
+            return Some(ExclusionReason::CoresUnknown);
         }
         // PeerMon 1.1 had no such check.
         let stall_percent = Pressure::from_host(host).map_or(0, |pressure| pressure.memory);
-        if stall_percent >= MEMORY_PRESSURE_MAX && !self.policy.is_classic() {
-            return Some(Exclusion::Thrashing(stall_percent));
+        if stall_percent >= MEMORY_STALL_PERCENT_MAX && !self.policy.is_classic_policy() {
+            return Some(ExclusionReason::Thrashing(stall_percent));
         }
-        self.filter_exclusion(host)
+        self.filter_exclusion_reason(host)
     }
 
     /// Why the request's filters exclude `host`, regardless of its state, or `None` if they do not.
     #[must_use]
-    pub fn filter_exclusion(&self, host: &HostView) -> Option<Exclusion> {
+    pub fn filter_exclusion_reason(&self, host: &HostView) -> Option<ExclusionReason> {
         if self.exclude_self == Some(host.id) {
-            return Some(Exclusion::LocalHost);
+            return Some(ExclusionReason::LocalHost);
         }
         if let Some(pattern) = self.exclude.iter().find(|pattern| pattern.matches(host)) {
-            return Some(Exclusion::ByPattern(pattern.to_string()));
+            return Some(ExclusionReason::ByPattern(pattern.to_string()));
         }
         if self.max_age.is_some_and(|max| Duration::from_millis(host.age_hundredths.saturating_mul(10)) > max) {
-            return Some(Exclusion::TooOld);
+            return Some(ExclusionReason::TooOld);
         }
         let failing = self.filters.iter().find(|filter| filter.evaluate(host) != Some(true));
-        failing.map(|filter| Exclusion::FilterMismatch(filter.explain_mismatch(host)))
+        failing.map(|filter| ExclusionReason::FilterMismatch(filter.explain_mismatch(host)))
     }
 }
 
 /// Why a host is not eligible. A reason may carry a text, which must be safe for a terminal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Exclusion {
+pub enum ExclusionReason {
     /// The host is a collector.
     Collector,
     /// The host reports that it is unavailable.
@@ -206,7 +206,7 @@ pub enum Exclusion {
     QueuedBehindOthers,
 }
 
-impl Exclusion {
+impl ExclusionReason {
     /// The short form, for counts of excluded hosts.
     #[must_use]
     pub fn short_label(&self) -> &'static str {
@@ -236,7 +236,7 @@ impl Exclusion {
 }
 
 /// The long form, for `--explain`.
-impl fmt::Display for Exclusion {
+impl fmt::Display for ExclusionReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reason = match self {
             Self::ByPattern(pattern) => return write!(f, "matches --exclude {pattern}"),

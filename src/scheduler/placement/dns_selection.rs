@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::criteria::Exclusion;
+use super::criteria::ExclusionReason;
 use super::policy::Policy;
-use super::rank::{Ranked, Ranking};
+use super::rank::{RankedHost, Ranking};
 use crate::model::{HostState, HostView, NetworkList, NodeId, is_advertisable};
 
 /// The address families to publish.
@@ -36,7 +36,7 @@ pub struct DnsSelection {
 
 impl DnsSelection {
     /// The default of `--hysteresis`: 15%.
-    pub const HYSTERESIS: f64 = 0.15;
+    pub const DEFAULT_HYSTERESIS: f64 = 0.15;
 
     /// The addresses to publish for `host`: the first suitable one of each family. The advertised address comes first,
     /// because the others may belong to host-internal bridges.
@@ -59,10 +59,11 @@ impl DnsSelection {
     /// Excludes the hosts that have no address to publish.
     pub fn exclude_unpublishable(&self, ranking: &mut Ranking<'_>) {
         // An unusable address cannot be published either, so both cases get the same reason.
-        for (_, reason) in ranking.excluded.iter_mut().filter(|(_, reason)| *reason == Exclusion::UnusableAddress) {
-            *reason = Exclusion::NoPublishableAddress;
+        for (_, reason) in ranking.excluded.iter_mut().filter(|(_, reason)| *reason == ExclusionReason::UnusableAddress)
+        {
+            *reason = ExclusionReason::NoPublishableAddress;
         }
-        ranking.exclude(&Exclusion::NoPublishableAddress, |host| self.addresses(host).is_empty());
+        ranking.exclude(&ExclusionReason::NoPublishableAddress, |host| self.addresses(host).is_empty());
     }
 
     /// The hosts that the name should point to, given the currently `published` addresses. Of hosts that share their
@@ -71,11 +72,11 @@ impl DnsSelection {
     pub fn choose<'a>(
         &self,
         policy: &Policy,
-        eligible: &[Ranked<'a>],
+        eligible: &[RankedHost<'a>],
         published: &BTreeSet<IpAddr>,
-    ) -> Vec<Ranked<'a>> {
+    ) -> Vec<RankedHost<'a>> {
         let mut seen = BTreeSet::new();
-        let distinct: Vec<Ranked<'a>> = eligible
+        let distinct: Vec<RankedHost<'a>> = eligible
             .iter()
             .filter(|ranked| {
                 let count_before = seen.len();
@@ -84,18 +85,18 @@ impl DnsSelection {
             })
             .copied()
             .collect();
-        let is_published = |ranked: &Ranked<'_>| {
+        let is_published = |ranked: &RankedHost<'_>| {
             ranked.host.addresses.iter().chain([&ranked.host.address]).any(|address| published.contains(address))
         };
         let (best, rest) = distinct.split_at(self.count.min(distinct.len()));
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
-        let mut removals: Vec<Ranked<'a>> = rest.iter().copied().filter(is_published).collect();
-        let by_cost = |a: &Ranked<'_>, b: &Ranked<'_>| a.cost.total().total_cmp(&b.cost.total());
+        let mut removals: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
+        let by_cost = |a: &RankedHost<'_>, b: &RankedHost<'_>| a.cost.total().total_cmp(&b.cost.total());
         additions.sort_by(by_cost);
         removals.sort_by(by_cost);
         for removal in removals {
             match additions.last() {
-                Some(worst) if self.should_keep(policy, removal.cost.total(), worst.cost.total()) => {
+                Some(worst) if self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total()) => {
                     additions.pop();
                     chosen.push(removal);
                 }
@@ -107,15 +108,15 @@ impl DnsSelection {
     }
 
     /// Whether a published host with `cost` is still good enough compared with its replacement.
-    fn should_keep(&self, policy: &Policy, cost: f64, replacement_cost: f64) -> bool {
-        let tie_limit = replacement_cost + policy.delta();
+    fn should_keep_published_host(&self, policy: &Policy, cost: f64, replacement_cost: f64) -> bool {
+        let max_tied_cost = replacement_cost + policy.delta();
         match policy {
             // The best of many hosts have low costs, and 15% of those is less than the load varies in a minute. Without
             // the delta, most runs would change the name (docs/performance.md).
-            Policy::Balanced { .. } => cost <= tie_limit * (1.0 + self.hysteresis),
+            Policy::Balanced { .. } => cost <= max_tied_cost * (1.0 + self.hysteresis),
             // Costs that include memory are negative.
-            Policy::Classic { .. } => cost <= tie_limit + tie_limit.abs() * self.hysteresis,
-            Policy::Cpu { .. } | Policy::Memory { .. } => cost <= tie_limit,
+            Policy::Classic { .. } => cost <= max_tied_cost + max_tied_cost.abs() * self.hysteresis,
+            Policy::Cpu { .. } | Policy::Memory { .. } => cost <= max_tied_cost,
             Policy::Random => true,
         }
     }
@@ -136,7 +137,7 @@ pub struct DaemonHealth {
 
 /// Why a table is too unreliable to publish from: hosts that it lacks may be alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum UnreliableTable {
+pub enum UnreliableTableReason {
     /// The daemon is isolated, so its metrics are becoming stale.
     #[error("the daemon has no contact with any peer")]
     Isolated,
@@ -156,18 +157,18 @@ pub enum UnreliableTable {
 impl DaemonHealth {
     /// Why the table is too unreliable to publish `eligible`, or `None` if it is reliable.
     #[must_use]
-    pub fn check_table(&self, eligible: &[Ranked<'_>]) -> Option<UnreliableTable> {
+    pub fn unreliable_table_reason(&self, eligible: &[RankedHost<'_>]) -> Option<UnreliableTableReason> {
         let required_uptime = self.interval * 2;
         if self.is_isolated {
-            return Some(UnreliableTable::Isolated);
+            return Some(UnreliableTableReason::Isolated);
         }
         if self.uptime < required_uptime {
-            return Some(UnreliableTable::RecentlyStarted { uptime: self.uptime, required_uptime });
+            return Some(UnreliableTableReason::RecentlyStarted { uptime: self.uptime, required_uptime });
         }
         // The daemon's own metrics are always fresh, so they do not show that it hears its peers.
         let mut others = eligible.iter().filter(|ranked| ranked.host.id != self.local_id).peekable();
         let only_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
-        only_late.then_some(UnreliableTable::AllStale)
+        only_late.then_some(UnreliableTableReason::AllStale)
     }
 }
 
@@ -176,14 +177,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::scheduler::placement::{Criteria, rank};
+    use crate::scheduler::placement::{SelectionCriteria, rank};
 
-    const POLICY: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
+    const POLICY: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
 
     fn selection(count: usize) -> DnsSelection {
         DnsSelection {
             count,
-            hysteresis: DnsSelection::HYSTERESIS,
+            hysteresis: DnsSelection::DEFAULT_HYSTERESIS,
             families: AddressFamilies::Both,
             networks: NetworkList::default(),
         }
@@ -214,7 +215,7 @@ mod tests {
         }
     }
 
-    fn names(chosen: &[Ranked<'_>]) -> BTreeSet<String> {
+    fn names(chosen: &[RankedHost<'_>]) -> BTreeSet<String> {
         chosen.iter().map(|ranked| ranked.host.name.to_string()).collect()
     }
 
@@ -227,7 +228,7 @@ mod tests {
     #[track_caller]
     fn check(policy: Policy, loads: &[f64], published: &[u8], count: usize, expected: &[u8]) {
         let hosts: Vec<HostView> = (1..).zip(loads).map(|(number, load)| host(number, *load)).collect();
-        let ranking = rank(&hosts, &Criteria::any_host(policy), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), 1);
         let published = published.iter().map(|number| IpAddr::from([192, 0, 2, *number])).collect();
         let chosen = selection(count).choose(&policy, &ranking.eligible, &published);
         let expected = expected.iter().map(|number| format!("h{number}")).collect();
@@ -253,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn other_policies_use_their_delta_as_hysteresis() {
+    fn non_balanced_policies_use_delta_as_hysteresis() {
         check(Policy::Cpu { delta: 0.5 }, &[1.0, 1.5], &[2], 1, &[2]);
         check(Policy::Cpu { delta: 0.5 }, &[1.0, 1.51], &[2], 1, &[1]);
         check(Policy::Random, &[1.0, 1.5, 100.0], &[3], 1, &[3]);
@@ -285,24 +286,24 @@ mod tests {
     fn host_without_publishable_address_is_excluded() {
         let loopback = addresses(&["127.0.0.1"]);
         let hosts = [host(1, 1.0), HostView { address: loopback[0], addresses: loopback, ..host(2, 0.0) }];
-        let mut ranking = rank(&hosts, &Criteria::any_host(POLICY), 1);
+        let mut ranking = rank(&hosts, &SelectionCriteria::any_host(POLICY), 1);
         selection(2).exclude_unpublishable(&mut ranking);
         assert_eq!(names(&ranking.eligible), ["h1".to_owned()].into());
-        assert_eq!(ranking.excluded, [(&hosts[1], Exclusion::NoPublishableAddress)]);
+        assert_eq!(ranking.excluded, [(&hosts[1], ExclusionReason::NoPublishableAddress)]);
     }
 
     #[test]
     fn daemons_that_share_an_address_count_as_one_host() {
         let second = HostView { name: "twin".parse().unwrap(), port: 1300, ..host(1, 0.0) };
         let hosts = [host(1, 0.0), second, host(2, 1.0), host(3, 2.0)];
-        let ranking = rank(&hosts, &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 1);
         let chosen = selection(2).choose(&POLICY, &ranking.eligible, &BTreeSet::new());
         let chosen: BTreeSet<IpAddr> = chosen.iter().map(|ranked| ranked.host.address).collect();
         assert_eq!(Vec::from_iter(chosen), addresses(&["192.0.2.1", "192.0.2.2"]));
     }
 
     #[test]
-    fn detects_unreliable_table() {
+    fn incomplete_host_table_is_reported_as_unreliable() {
         let late = |number| HostView { state: HostState::Late, ..host(number, 0.0) };
         let health = DaemonHealth {
             local_id: host(9, 0.0).id,
@@ -311,21 +312,21 @@ mod tests {
             interval: Duration::from_secs(20),
         };
         let check_health = |health: DaemonHealth, hosts: &[HostView]| {
-            health.check_table(&rank(hosts, &Criteria::any_host(POLICY), 1).eligible)
+            health.unreliable_table_reason(&rank(hosts, &SelectionCriteria::any_host(POLICY), 1).eligible)
         };
         assert_eq!(check_health(health, &[host(1, 0.0), late(2)]), None);
         assert_eq!(
             check_health(DaemonHealth { is_isolated: true, ..health }, &[host(1, 0.0)]),
-            Some(UnreliableTable::Isolated)
+            Some(UnreliableTableReason::Isolated)
         );
         let (uptime, required_uptime) = (Duration::from_secs(39), Duration::from_secs(40));
         assert_eq!(
             check_health(DaemonHealth { uptime, ..health }, &[host(1, 0.0)]),
-            Some(UnreliableTable::RecentlyStarted { uptime, required_uptime })
+            Some(UnreliableTableReason::RecentlyStarted { uptime, required_uptime })
         );
-        assert_eq!(check_health(health, &[late(1), late(2)]), Some(UnreliableTable::AllStale));
+        assert_eq!(check_health(health, &[late(1), late(2)]), Some(UnreliableTableReason::AllStale));
         // The daemon's own metrics are always fresh.
-        assert_eq!(check_health(health, &[late(1), host(9, 0.0)]), Some(UnreliableTable::AllStale));
+        assert_eq!(check_health(health, &[late(1), host(9, 0.0)]), Some(UnreliableTableReason::AllStale));
         assert_eq!(check_health(health, &[host(9, 0.0)]), None);
         assert_eq!(check_health(health, &[]), None);
     }
@@ -343,14 +344,14 @@ mod tests {
             let policy = Policy::Balanced { delta };
             let dns_selection = DnsSelection { hysteresis, ..selection(count) };
             let hosts: Vec<HostView> = (1..).zip(&loads).map(|(number, load)| host(number, *load)).collect();
-            let ranking = rank(&hosts, &Criteria::any_host(policy), seed);
+            let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), seed);
             let published: BTreeSet<IpAddr> = published.iter().map(|number| [192, 0, 2, *number].into()).collect();
             let chosen = dns_selection.choose(&policy, &ranking.eligible, &published);
             prop_assert_eq!(chosen.len(), count.min(hosts.len()));
             prop_assert_eq!(names(&chosen).len(), chosen.len());
 
             // Each added host beats each removed host by more than the hysteresis.
-            let (kept, added): (Vec<&Ranked<'_>>, Vec<&Ranked<'_>>) =
+            let (kept, added): (Vec<&RankedHost<'_>>, Vec<&RankedHost<'_>>) =
                 chosen.iter().partition(|ranked| published.contains(&ranked.host.address));
             let removed = ranking.eligible.iter().filter(|ranked| {
                 published.contains(&ranked.host.address) && !kept.iter().any(|other| other.host.id == ranked.host.id)

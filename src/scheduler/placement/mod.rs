@@ -1,7 +1,7 @@
 //! Ranks hosts for all commands. This module does no I/O, and the caller supplies the random seed.
 //!
-//! [`rank()`] orders the eligible hosts and records why the others are excluded; [`pick`] takes the best few.
-//! [`Policy`] defines a host's cost and [`Criteria`] its eligibility. [`pending`] tracks recently placed jobs, and
+//! [`rank()`] orders the eligible hosts and records why the others are excluded; [`pick_best_hosts`] takes the best few.
+//! [`Policy`] defines a host's cost and [`SelectionCriteria`] its eligibility. [`pending`] tracks recently placed jobs, and
 //! [`dns_selection`] selects the hosts for a DNS name.
 
 mod criteria;
@@ -13,8 +13,8 @@ mod rank;
 mod slots;
 mod ties;
 
-pub use criteria::{Criteria, Exclusion, HostPattern, hosts_named};
+pub use criteria::{ExclusionReason, HostPattern, SelectionCriteria, hosts_named};
 pub use filter::{Filter, FilterError, SortKey};
-pub use policy::{ClassicKey, Cost, Policy};
-pub use rank::{Ranked, Ranking, pick, rank};
+pub use policy::{ClassicPolicySortKey, Cost, Policy};
+pub use rank::{RankedHost, Ranking, pick_best_hosts, rank};
 pub use slots::{HostSlots, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots};

@@ -21,12 +21,12 @@ const OWN_JOBS_PER_CORE_MAX: f64 = 4.0;
 
 /// Cap on pending jobs per core as seen by other users, both per user and in total. At the cap, a host ranks like a
 /// fully loaded one and no worse.
-const OTHERS_JOBS_PER_CORE_MAX: f64 = 1.0;
+const OTHER_USERS_JOBS_PER_CORE_MAX: f64 = 1.0;
 
 /// Token bucket for the jobs of one user that count for others. The burst covers the logins of a busy quarter of an
 /// hour. A larger MPI job shows in the load instead.
-const SHARED_JOBS_BURST: f64 = 16.0;
-const SHARED_JOBS_REFILL_PERIOD: Duration = Duration::from_secs(60);
+const JOB_TOKEN_BUCKET_CAPACITY: f64 = 16.0;
+const JOB_TOKEN_REFILL_PERIOD: Duration = Duration::from_secs(60);
 
 /// Minimum time between two placement requests of one client.
 const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -37,14 +37,14 @@ const CLIENTS_PER_USER_MAX: usize = 1_024;
 
 /// Maximum users remembered. The least recently active is evicted, since one person can act as many users through
 /// container sub-uids.
-const USERS_MAX: usize = 256;
+const TRACKED_USERS_MAX: usize = 256;
 
 /// Maximum (user, host) pairs remembered, enough for two users to cover the largest table. Beyond this, the user with
 /// the most entries is evicted.
-const ENTRIES_MAX: usize = 32_768;
+const USER_HOST_PAIRS_MAX: usize = 32_768;
 
 /// Values below half a hundredth are neither shown nor kept.
-const NEGLIGIBLE_JOBS: f64 = 0.005;
+const NEGLIGIBLE_JOB_COUNT: f64 = 0.005;
 
 /// The user that a client runs as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,9 +116,9 @@ impl DecayingCount {
 #[derive(Clone, Copy, Debug, Default)]
 struct UserJobs {
     /// As seen by that user.
-    seen_by_owner: DecayingCount,
+    count_for_owner: DecayingCount,
     /// As seen by other users.
-    seen_by_others: DecayingCount,
+    count_for_other_users: DecayingCount,
 }
 
 /// One user.
@@ -127,24 +127,24 @@ struct UserState {
     clients: BTreeMap<u64, Timestamp>,
     last_request: Timestamp,
     /// A token bucket: how many more jobs may count for other users, and when it was last updated.
-    budget: f64,
+    job_tokens: f64,
     refilled_at: Timestamp,
 }
 
 impl UserState {
     fn new(now: Timestamp) -> Self {
-        Self { budget: SHARED_JOBS_BURST, refilled_at: now, ..Self::default() }
+        Self { job_tokens: JOB_TOKEN_BUCKET_CAPACITY, refilled_at: now, ..Self::default() }
     }
 
     /// The part of `jobs` that counts for other users.
-    fn spend(&mut self, now: Timestamp, jobs: f64) -> f64 {
-        let refilled =
-            now.since(self.refilled_at).as_secs_f64() / SHARED_JOBS_REFILL_PERIOD.as_secs_f64() * SHARED_JOBS_BURST;
-        self.budget = (self.budget + refilled).min(SHARED_JOBS_BURST);
+    fn take_job_tokens(&mut self, now: Timestamp, jobs: f64) -> f64 {
+        let refilled = now.since(self.refilled_at).as_secs_f64() / JOB_TOKEN_REFILL_PERIOD.as_secs_f64()
+            * JOB_TOKEN_BUCKET_CAPACITY;
+        self.job_tokens = (self.job_tokens + refilled).min(JOB_TOKEN_BUCKET_CAPACITY);
         self.refilled_at = now;
-        let spent = jobs.min(self.budget);
-        self.budget -= spent;
-        if jobs > 0.0 { spent / jobs } else { 0.0 }
+        let tokens_taken = jobs.min(self.job_tokens);
+        self.job_tokens -= tokens_taken;
+        if jobs > 0.0 { tokens_taken / jobs } else { 0.0 }
     }
 }
 
@@ -157,14 +157,14 @@ pub struct PendingJobs {
 
 impl PendingJobs {
     /// Records the placements of `client`. Returns the part that may be advertised to peers.
-    pub fn place(
+    pub fn record_placements(
         &mut self,
         now: Timestamp,
         client: ClientProcess,
         placements: impl IntoIterator<Item = PlacedJobs>,
     ) -> Result<Vec<(NodeId, u8)>, RateLimited> {
         let ClientProcess { user, process } = client;
-        self.make_room_for(user);
+        self.enforce_user_limit(user);
         let user_state = self.users.entry(user).or_insert_with(|| UserState::new(now));
         user_state.clients.retain(|_, last_request| now.since(*last_request) < REQUEST_INTERVAL_MIN);
         if user_state.clients.contains_key(&process) || user_state.clients.len() >= CLIENTS_PER_USER_MAX {
@@ -174,14 +174,14 @@ impl PendingJobs {
         user_state.last_request = now;
         // Other users never see more than one job per core.
         let placements: Vec<PlacedJobs> = placements.into_iter().collect();
-        let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(cap_for_others(placed.cores));
-        let share = user_state.spend(now, placements.iter().map(capped_count).sum());
+        let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(job_cap_for_other_users(placed.cores));
+        let share = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
         self.prune_decayed(now);
         for placed in &placements {
             let jobs = self.jobs.entry(placed.id).or_default().entry(user).or_default();
             let own_max = OWN_JOBS_PER_CORE_MAX * f64::from(placed.cores.unwrap_or(1));
-            jobs.seen_by_owner.add(now, f64::from(placed.count), own_max);
-            jobs.seen_by_others.add(now, capped_count(placed) * share, cap_for_others(placed.cores));
+            jobs.count_for_owner.add(now, f64::from(placed.count), own_max);
+            jobs.count_for_other_users.add(now, capped_count(placed) * share, job_cap_for_other_users(placed.cores));
         }
         self.enforce_entry_limit();
         let advertised = |placed: &PlacedJobs| (placed.id, (capped_count(placed) * share).round() as u8);
@@ -200,11 +200,12 @@ impl PendingJobs {
         remote_jobs: f64,
     ) -> u32 {
         let jobs = self.jobs.get(&id);
-        let own_jobs = jobs.and_then(|jobs| jobs.get(&user)).map_or(0.0, |jobs| jobs.seen_by_owner.remaining(now));
+        let own_jobs = jobs.and_then(|jobs| jobs.get(&user)).map_or(0.0, |jobs| jobs.count_for_owner.remaining(now));
         let other_users = jobs.into_iter().flatten().filter(|(other, _)| **other != user);
-        let others: f64 = other_users.map(|(_, jobs)| jobs.seen_by_others.remaining(now)).sum::<f64>() + remote_jobs;
+        let others: f64 =
+            other_users.map(|(_, jobs)| jobs.count_for_other_users.remaining(now)).sum::<f64>() + remote_jobs;
         // At most 5 x 2^32 jobs; the cast saturates.
-        ((own_jobs + others.min(cap_for_others(cores))) * 100.0).round() as u32
+        ((own_jobs + others.min(job_cap_for_other_users(cores))) * 100.0).round() as u32
     }
 
     /// Whether no job is pending, in which case all users see the same table.
@@ -215,14 +216,14 @@ impl PendingJobs {
 
     fn prune_decayed(&mut self, now: Timestamp) {
         self.jobs.retain(|_, users| {
-            users.retain(|_, jobs| jobs.seen_by_owner.remaining(now) >= NEGLIGIBLE_JOBS);
+            users.retain(|_, jobs| jobs.count_for_owner.remaining(now) >= NEGLIGIBLE_JOB_COUNT);
             !users.is_empty()
         });
     }
 
     /// Enforces the limit on users.
-    fn make_room_for(&mut self, user: UserId) {
-        if self.users.len() < USERS_MAX || self.users.contains_key(&user) {
+    fn enforce_user_limit(&mut self, user: UserId) {
+        if self.users.len() < TRACKED_USERS_MAX || self.users.contains_key(&user) {
             return;
         }
         if let Some(oldest) =
@@ -234,7 +235,7 @@ impl PendingJobs {
 
     /// Enforces the limit on entries by evicting the user that has the most.
     fn enforce_entry_limit(&mut self) {
-        while self.jobs.values().map(BTreeMap::len).sum::<usize>() > ENTRIES_MAX {
+        while self.jobs.values().map(BTreeMap::len).sum::<usize>() > USER_HOST_PAIRS_MAX {
             let mut entries: BTreeMap<UserId, usize> = BTreeMap::new();
             for user in self.jobs.values().flat_map(BTreeMap::keys) {
                 *entries.entry(*user).or_default() += 1;
@@ -248,8 +249,8 @@ impl PendingJobs {
     }
 }
 
-fn cap_for_others(cores: Option<u32>) -> f64 {
-    OTHERS_JOBS_PER_CORE_MAX * f64::from(cores.unwrap_or(1))
+fn job_cap_for_other_users(cores: Option<u32>) -> f64 {
+    OTHER_USERS_JOBS_PER_CORE_MAX * f64::from(cores.unwrap_or(1))
 }
 
 #[cfg(test)]
@@ -277,7 +278,7 @@ mod tests {
 
     /// The pending load that `user` sees on the first host, given its core count.
     #[track_caller]
-    fn check_pending(pending: &PendingJobs, now: Timestamp, user: UserId, cores: u32, hundredths: u32) {
+    fn assert_pending_load(pending: &PendingJobs, now: Timestamp, user: UserId, cores: u32, hundredths: u32) {
         assert_eq!(
             pending.pending_hundredths(now, user, host(1), Some(cores), 0.0),
             hundredths,
@@ -288,59 +289,62 @@ mod tests {
     #[test]
     fn placement_decays_like_kernel_load_average() {
         let mut pending = PendingJobs::default();
-        pending.place(START, CLIENT, placed(2, 4)).unwrap();
+        pending.record_placements(START, CLIENT, placed(2, 4)).unwrap();
         // 2 e^0 = 2; 2 e^-1 = 0.7358; 2 e^-2 = 0.2707; 2 e^-10 = 0.00009
         for (elapsed_seconds, hundredths) in [(0, 200), (60, 74), (120, 27), (600, 0)] {
-            check_pending(&pending, seconds(elapsed_seconds), ADA, 4, hundredths);
-            check_pending(&pending, seconds(elapsed_seconds), BOB, 4, hundredths);
+            assert_pending_load(&pending, seconds(elapsed_seconds), ADA, 4, hundredths);
+            assert_pending_load(&pending, seconds(elapsed_seconds), BOB, 4, hundredths);
         }
         assert_eq!(pending.pending_hundredths(START, ADA, host(2), Some(4), 0.0), 0);
     }
 
     #[test]
-    fn placements_of_different_times_add_up() {
+    fn pending_load_sums_placements_made_at_different_times() {
         let mut pending = PendingJobs::default();
-        pending.place(START, CLIENT, placed(1, 4)).unwrap();
-        pending.place(seconds(60), CLIENT, placed(1, 4)).unwrap();
+        pending.record_placements(START, CLIENT, placed(1, 4)).unwrap();
+        pending.record_placements(seconds(60), CLIENT, placed(1, 4)).unwrap();
         // e^-1 + 1 = 1.3679; a minute later e^-2 + e^-1 = 0.5032
-        check_pending(&pending, seconds(60), ADA, 4, 137);
-        check_pending(&pending, seconds(120), BOB, 4, 50);
+        assert_pending_load(&pending, seconds(60), ADA, 4, 137);
+        assert_pending_load(&pending, seconds(120), BOB, 4, 50);
     }
 
     #[test]
-    fn caps_are_four_per_core_for_owner_one_for_others() {
+    fn pending_jobs_per_core_cap_is_4_for_owner_1_for_others() {
         let mut pending = PendingJobs::default();
-        pending.place(START, CLIENT, placed(u32::MAX, 2)).unwrap();
-        check_pending(&pending, START, ADA, 2, 800);
-        check_pending(&pending, START, BOB, 2, 200);
-        pending.place(START, ClientProcess { process: 2, ..CLIENT }, placed(1, 2)).unwrap();
-        check_pending(&pending, START, ADA, 2, 800);
-        check_pending(&pending, START, BOB, 2, 200);
+        pending.record_placements(START, CLIENT, placed(u32::MAX, 2)).unwrap();
+        assert_pending_load(&pending, START, ADA, 2, 800);
+        assert_pending_load(&pending, START, BOB, 2, 200);
+        pending.record_placements(START, ClientProcess { process: 2, ..CLIENT }, placed(1, 2)).unwrap();
+        assert_pending_load(&pending, START, ADA, 2, 800);
+        assert_pending_load(&pending, START, BOB, 2, 200);
     }
 
     #[test]
     fn other_users_share_one_job_per_core_cap() {
         let mut pending = PendingJobs::default();
         for number in 0..50 {
-            pending.place(START, ClientProcess { user: UserId(2_000 + number), process: 1 }, placed(1, 8)).unwrap();
+            pending
+                .record_placements(START, ClientProcess { user: UserId(2_000 + number), process: 1 }, placed(1, 8))
+                .unwrap();
         }
-        check_pending(&pending, START, ADA, 8, 800);
-        pending.place(START, CLIENT, placed(3, 8)).unwrap();
-        check_pending(&pending, START, ADA, 8, 1_100);
+        assert_pending_load(&pending, START, ADA, 8, 800);
+        pending.record_placements(START, CLIENT, placed(3, 8)).unwrap();
+        assert_pending_load(&pending, START, ADA, 8, 1_100);
     }
 
     #[test]
-    fn others_see_at_most_16_jobs_per_user_per_minute() {
+    fn other_users_see_at_most_16_placements_per_minute() {
         let mut pending = PendingJobs::default();
         let total_pending = |pending: &PendingJobs, now| -> u32 {
             (0..40).map(|number| pending.pending_hundredths(now, BOB, host(number), Some(64), 0.0)).sum()
         };
-        let everywhere = || (0..40).map(|number| PlacedJobs { id: host(number), count: u32::MAX, cores: Some(64) });
-        pending.place(START, CLIENT, everywhere()).unwrap();
+        let jobs_on_every_host =
+            || (0..40).map(|number| PlacedJobs { id: host(number), count: u32::MAX, cores: Some(64) });
+        pending.record_placements(START, CLIENT, jobs_on_every_host()).unwrap();
         assert_eq!(total_pending(&pending, START), 1_600);
         // With repeated placements, the bucket allows sixteen jobs a minute while the earlier ones decay.
         for second in 1..600 {
-            pending.place(seconds(second), CLIENT, everywhere()).unwrap();
+            pending.record_placements(seconds(second), CLIENT, jobs_on_every_host()).unwrap();
             assert!(
                 total_pending(&pending, seconds(second)) <= 1_650,
                 "after {second} s: {}",
@@ -352,11 +356,11 @@ mod tests {
     #[test]
     fn rate_limit_applies_per_client() {
         let mut pending = PendingJobs::default();
-        pending.place(START, CLIENT, placed(1, 8)).unwrap();
+        pending.record_placements(START, CLIENT, placed(1, 8)).unwrap();
         let soon = START.after(Duration::from_millis(999));
-        assert_eq!(pending.place(soon, CLIENT, placed(1, 8)), Err(RateLimited));
-        pending.place(soon, ClientProcess { process: 2, ..CLIENT }, placed(1, 8)).unwrap();
-        pending.place(seconds(1), CLIENT, placed(1, 8)).unwrap();
+        assert_eq!(pending.record_placements(soon, CLIENT, placed(1, 8)), Err(RateLimited));
+        pending.record_placements(soon, ClientProcess { process: 2, ..CLIENT }, placed(1, 8)).unwrap();
+        pending.record_placements(seconds(1), CLIENT, placed(1, 8)).unwrap();
     }
 
     #[test]
@@ -364,11 +368,11 @@ mod tests {
         let mut pending = PendingJobs::default();
         let accepted = (0..5_000)
             .filter(|process| {
-                pending.place(START, ClientProcess { user: BOB, process: *process }, placed(1, 8)).is_ok()
+                pending.record_placements(START, ClientProcess { user: BOB, process: *process }, placed(1, 8)).is_ok()
             })
             .count();
         assert_eq!(accepted, CLIENTS_PER_USER_MAX);
-        pending.place(START, CLIENT, placed(1, 8)).unwrap();
+        pending.record_placements(START, CLIENT, placed(1, 8)).unwrap();
     }
 
     #[test]
@@ -376,15 +380,15 @@ mod tests {
         let mut pending = PendingJobs::default();
         for number in 0..10_000 {
             let user = UserId(number % 1_000);
-            let _ = pending.place(START, ClientProcess { user, process: u64::from(number) }, placed(1, 8));
+            let _ = pending.record_placements(START, ClientProcess { user, process: u64::from(number) }, placed(1, 8));
         }
-        assert_eq!(pending.users.len(), USERS_MAX);
+        assert_eq!(pending.users.len(), TRACKED_USERS_MAX);
         let many_hosts = || (0..20_000).map(|number| PlacedJobs { id: host(number), count: 1, cores: None });
         for user in [BOB, UserId(7), UserId(8)] {
-            pending.place(seconds(1), ClientProcess { user, process: 1 }, many_hosts()).unwrap();
-            assert!(pending.jobs.values().map(BTreeMap::len).sum::<usize>() <= ENTRIES_MAX);
+            pending.record_placements(seconds(1), ClientProcess { user, process: 1 }, many_hosts()).unwrap();
+            assert!(pending.jobs.values().map(BTreeMap::len).sum::<usize>() <= USER_HOST_PAIRS_MAX);
         }
-        pending.place(seconds(3600), CLIENT, placed(1, 1)).unwrap();
+        pending.record_placements(seconds(3600), CLIENT, placed(1, 1)).unwrap();
         assert_eq!(pending.jobs.len(), 1);
     }
 
@@ -392,14 +396,14 @@ mod tests {
         #[test]
         fn load_plus_pending_is_constant_during_job_start(elapsed_seconds in 0u64..600) {
             let mut pending = PendingJobs::default();
-            pending.place(START, CLIENT, placed(1, 1)).unwrap();
+            pending.record_placements(START, CLIENT, placed(1, 1)).unwrap();
             let load = 1.0 - (-(elapsed_seconds as f64) / 60.0).exp(); // The kernel's average of one job that began at 0.
             let total = load * 100.0 + f64::from(pending.pending_hundredths(seconds(elapsed_seconds), BOB, host(1), Some(1), 0.0));
             prop_assert!((total - 100.0).abs() <= 0.51, "{total}");
         }
 
         #[test]
-        fn jobs_of_others_never_exceed_one_per_core(
+        fn pending_jobs_of_other_users_stay_within_one_per_core(
             requests in proptest::collection::vec((0u32..6, 0u16..4, any::<u32>(), 0u64..100), 0..60),
             cores in 1u32..65,
         ) {
@@ -408,7 +412,7 @@ mod tests {
             for (index, (user, target, count, pause)) in requests.into_iter().enumerate() {
                 now = now.after(Duration::from_millis(pause * 50));
                 let client = ClientProcess { user: UserId(user), process: index as u64 };
-                let _ = pending.place(now, client, [PlacedJobs { id: host(target), count, cores: Some(cores) }]);
+                let _ = pending.record_placements(now, client, [PlacedJobs { id: host(target), count, cores: Some(cores) }]);
                 for number in 0..4 {
                     prop_assert!(pending.pending_hundredths(now, ADA, host(number), Some(cores), 0.0) <= cores * 100);
                 }

@@ -1,6 +1,6 @@
 //! The ranking policies and their cost functions. A lower cost is better.
 
-use crate::facts::Presence;
+use crate::facts::UserPresence;
 use crate::model::HostView;
 
 /// KiB per MiB, the unit in which hosts report memory.
@@ -9,10 +9,10 @@ const KIB_PER_MIB: u64 = 1024;
 /// MiB per GiB, the unit of the `balanced` cost.
 const MIB_PER_GIB: f64 = 1024.0;
 
-/// PeerMon 1.1's `CPU_DELTA`.
+/// PeerMon 1.1's `DEFAULT_CPU_DELTA`.
 const CLASSIC_CPU_DELTA: f64 = 100.0;
 
-/// The divisor that PeerMon 1.1 derives from `CPU_DELTA` to quantise the load.
+/// The divisor that PeerMon 1.1 derives from `DEFAULT_CPU_DELTA` to quantise the load.
 const CLASSIC_CPU_DIVISOR: f64 = 11.0;
 
 /// A ranking policy.
@@ -38,7 +38,7 @@ pub enum Policy {
     /// The exact formula of PeerMon 1.1. It ignores pending jobs, and ties come from its own quantisation.
     Classic {
         /// The sort key.
-        key: ClassicKey,
+        key: ClassicPolicySortKey,
         /// Its `MEM_DELTA`, in KiB: [`Policy::CLASSIC_MEMORY_STEP_KIB`], or [`Policy::CLASSIC_MPIGEN_STEP_KIB`].
         memory_step_kib: u64,
     },
@@ -46,7 +46,7 @@ pub enum Policy {
 
 /// The sort key of PeerMon 1.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClassicKey {
+pub enum ClassicPolicySortKey {
     /// `-c`
     Cpu,
     /// `-m`
@@ -61,9 +61,9 @@ pub enum Cost {
     /// The sum of both terms.
     Balanced {
         /// (load + pending + 1) / cores, plus 1 if the console is in use
-        crowding: f64,
+        load_cost: f64,
         /// 1 GiB / available memory
-        scarcity: f64,
+        memory_cost: f64,
     },
     /// The only term.
     Cpu {
@@ -93,7 +93,7 @@ impl Cost {
     #[must_use]
     pub fn total(&self) -> f64 {
         match *self {
-            Self::Balanced { crowding, scarcity } => crowding + scarcity,
+            Self::Balanced { load_cost, memory_cost } => load_cost + memory_cost,
             Self::Cpu { load_per_core } => load_per_core,
             Self::Memory { available_mib } => -f64::from(available_mib),
             Self::Random => 0.0,
@@ -104,9 +104,9 @@ impl Cost {
 
 impl Policy {
     /// The default of `--cpu-delta`.
-    pub const CPU_DELTA: f64 = 0.1;
+    pub const DEFAULT_CPU_DELTA: f64 = 0.1;
     /// The default of `--mem-delta`: 1 GiB.
-    pub const MEM_DELTA_BYTES: u64 = 1 << 30;
+    pub const DEFAULT_MEM_DELTA_BYTES: u64 = 1 << 30;
     /// PeerMon 1.1's `MEM_DELTA` in smarterSSH.
     pub const CLASSIC_MEMORY_STEP_KIB: u64 = 1_000_000;
     /// PeerMon 1.1's `MEM_DELTA` in autoMPIgen.
@@ -123,26 +123,26 @@ impl Policy {
         let scale = f64::from(cores) / f64::from(host.cores.unwrap_or(0).max(1));
         let load = from_hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { scale } else { 1.0 };
         // A console user counts as one more job on each core.
-        let console_penalty = if Presence::is_avoided_at(host) { f64::from(cores) } else { 0.0 };
+        let console_penalty = if UserPresence::is_avoided_for_console_user(host) { f64::from(cores) } else { 0.0 };
         let expected_load = load + from_hundredths(host.pending_hundredths) + console_penalty;
         match *self {
             Self::Balanced { .. } => Cost::Balanced {
-                crowding: per_core(expected_load + 1.0, cores),
+                load_cost: per_core(expected_load + 1.0, cores),
                 // Unknown memory counts as 1 GiB, so the host beats only those that report less.
-                scarcity: host.memory_available_mib.map_or(1.0, |mib| MIB_PER_GIB / f64::from(mib)),
+                memory_cost: host.memory_available_mib.map_or(1.0, |mib| MIB_PER_GIB / f64::from(mib)),
             },
             Self::Cpu { .. } => Cost::Cpu { load_per_core: per_core(expected_load, cores) },
             Self::Memory { .. } => Cost::Memory { available_mib: host.memory_available_mib.unwrap_or(0) },
             Self::Random => Cost::Random,
             Self::Classic { key, memory_step_kib } => {
                 let memory_kib = u64::from(host.memory_available_mib.unwrap_or(0)) * KIB_PER_MIB;
-                classic_cost(key, memory_step_kib, load, cores, memory_kib)
+                classic_policy_cost(key, memory_step_kib, load, cores, memory_kib)
             }
         }
     }
 
     /// Whether this policy reproduces PeerMon 1.1, which trusts whatever hosts report.
-    pub(super) fn is_classic(&self) -> bool {
+    pub(super) fn is_classic_policy(&self) -> bool {
         matches!(self, Self::Classic { .. })
     }
 
@@ -167,7 +167,7 @@ fn per_core(load: f64, cores: u32) -> f64 {
 }
 
 /// The sort key of PeerMon 1.1, whose division of whole numbers floors and whose `int()` truncates toward zero.
-fn classic_cost(key: ClassicKey, step_kib: u64, load: f64, cores: u32, memory_kib: u64) -> Cost {
+fn classic_policy_cost(key: ClassicPolicySortKey, step_kib: u64, load: f64, cores: u32, memory_kib: u64) -> Cost {
     let cpu = match cores {
         0 => load,
         _ => (load / f64::from(cores) * CLASSIC_CPU_DELTA / CLASSIC_CPU_DIVISOR).trunc(),
@@ -178,10 +178,10 @@ fn classic_cost(key: ClassicKey, step_kib: u64, load: f64, cores: u32, memory_ki
         _ => -((steps * step_kib) as f64),
     };
     let total = match key {
-        ClassicKey::Cpu => cpu,
-        ClassicKey::Memory => memory,
-        ClassicKey::Both if steps == 0 => (memory / (1.0 + cpu)).trunc(),
-        ClassicKey::Both => (memory / (1.0 + cpu)).floor(),
+        ClassicPolicySortKey::Cpu => cpu,
+        ClassicPolicySortKey::Memory => memory,
+        ClassicPolicySortKey::Both if steps == 0 => (memory / (1.0 + cpu)).trunc(),
+        ClassicPolicySortKey::Both => (memory / (1.0 + cpu)).floor(),
     };
     Cost::Classic { cpu, memory, total }
 }
@@ -191,35 +191,37 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check_classic((load, cores, memory_kib): (f64, u32, u64), step_kib: u64, keys: [f64; 3]) {
-        for (key, expected) in [ClassicKey::Cpu, ClassicKey::Memory, ClassicKey::Both].into_iter().zip(keys) {
-            assert_eq!(classic_cost(key, step_kib, load, cores, memory_kib).total(), expected, "{key:?}");
+    fn assert_classic_sort_keys((load, cores, memory_kib): (f64, u32, u64), step_kib: u64, keys: [f64; 3]) {
+        for (key, expected) in
+            [ClassicPolicySortKey::Cpu, ClassicPolicySortKey::Memory, ClassicPolicySortKey::Both].into_iter().zip(keys)
+        {
+            assert_eq!(classic_policy_cost(key, step_kib, load, cores, memory_kib).total(), expected, "{key:?}");
         }
     }
 
     #[test]
     fn classic_policy_matches_peermon_1_1_exactly() {
-        const SSH: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
-        const MPIGEN: u64 = Policy::CLASSIC_MPIGEN_STEP_KIB;
+        const SSH_STEP_KIB: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
+        const MPIGEN_STEP_KIB: u64 = Policy::CLASSIC_MPIGEN_STEP_KIB;
         const GIB: u64 = 1 << 20; // in KiB
 
         // int(4.0 / 8 * 100 / 11) = int(4.54) = 4; k = floor((134,217,728 + 500,000) / 1,000,000) = 134;
         // floor(-134,000,000 / (1 + 4)) = -26,800,000
-        check_classic((4.0, 8, 128 * GIB), SSH, [4.0, -134e6, -26_800_000.0]);
+        assert_classic_sort_keys((4.0, 8, 128 * GIB), SSH_STEP_KIB, [4.0, -134e6, -26_800_000.0]);
         // int(0) = 0; k = floor((16,777,216 + 500,000) / 1,000,000) = 17; -17,000,000 / 1
-        check_classic((0.0, 8, 16 * GIB), SSH, [0.0, -17e6, -17_000_000.0]);
+        assert_classic_sort_keys((0.0, 8, 16 * GIB), SSH_STEP_KIB, [0.0, -17e6, -17_000_000.0]);
         // k = floor((300,000 + 500,000) / 1,000,000) = 0: -0.01 * 1,000,000 = -10,000
-        check_classic((0.0, 8, 300_000), SSH, [0.0, -10_000.0, -10_000.0]);
+        assert_classic_sort_keys((0.0, 8, 300_000), SSH_STEP_KIB, [0.0, -10_000.0, -10_000.0]);
         // Half a step rounds up: k = floor((500,000 + 500,000) / 1,000,000) = 1
-        check_classic((0.0, 8, 500_000), SSH, [0.0, -1e6, -1e6]);
+        assert_classic_sort_keys((0.0, 8, 500_000), SSH_STEP_KIB, [0.0, -1e6, -1e6]);
         // Without whole steps int() goes toward zero: int(-10,000 / (1 + 6)) = int(-1428.57) = -1428,
         // where int(5.28 / 7 * 100 / 11) = int(6.857) = 6
-        check_classic((5.28, 7, 0), SSH, [6.0, -10_000.0, -1428.0]);
+        assert_classic_sort_keys((5.28, 7, 0), SSH_STEP_KIB, [6.0, -10_000.0, -1428.0]);
         // and with them floor goes away from it: floor(-1,000,000 / 7) = floor(-142,857.14) = -142,858
-        check_classic((5.28, 7, GIB), SSH, [6.0, -1e6, -142_858.0]);
+        assert_classic_sort_keys((5.28, 7, GIB), SSH_STEP_KIB, [6.0, -1e6, -142_858.0]);
         // autoMPIgen's steps are ten times as fine: k = floor((16,777,216 + 50,000) / 100,000) = 168
-        check_classic((0.0, 8, 16 * GIB), MPIGEN, [0.0, -16_800_000.0, -16_800_000.0]);
+        assert_classic_sort_keys((0.0, 8, 16 * GIB), MPIGEN_STEP_KIB, [0.0, -16_800_000.0, -16_800_000.0]);
         // No cores: the load itself. floor(-17,000,000 / (1 + 2.5)) = floor(-4,857,142.86) = -4,857,143
-        check_classic((2.5, 0, 16 * GIB), SSH, [2.5, -17e6, -4_857_143.0]);
+        assert_classic_sort_keys((2.5, 0, 16 * GIB), SSH_STEP_KIB, [2.5, -17e6, -4_857_143.0]);
     }
 }

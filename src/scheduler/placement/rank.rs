@@ -2,21 +2,21 @@
 
 use std::net::IpAddr;
 
-use super::criteria::{Criteria, Exclusion};
+use super::criteria::{ExclusionReason, SelectionCriteria};
 use super::policy::{Cost, Policy};
-use super::ties::{TieThresholds, capped_cores, load_per_core, median_cores, pick_from_tie};
+use super::ties::{TieThresholds, capped_cores, load_per_core, median_cores, pick_among_tied_hosts};
 use crate::model::{HostState, HostView, SeededRng, is_advertisable};
 
 /// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests
 /// in a large network, and each further rank costs a search.
-const SHARED_RANKS: usize = 100;
+const SIZE_WEIGHTED_RANKS_MAX: usize = 100;
 
 /// The extra cost that a sticky choice tolerates: half a job per core.
-const STICKY_COST_TOLERANCE: f64 = 0.5;
+const USUAL_HOST_EXTRA_COST_MAX: f64 = 0.5;
 
 /// An eligible host and what it costs.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Ranked<'a> {
+pub struct RankedHost<'a> {
     /// The host.
     pub host: &'a HostView,
     /// The cost under the requested policy.
@@ -30,9 +30,9 @@ pub struct Ranked<'a> {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ranking<'a> {
     /// The eligible hosts, best first.
-    pub eligible: Vec<Ranked<'a>>,
+    pub eligible: Vec<RankedHost<'a>>,
     /// The excluded hosts with their reasons: live hosts first, then by name.
-    pub excluded: Vec<(&'a HostView, Exclusion)>,
+    pub excluded: Vec<(&'a HostView, ExclusionReason)>,
 }
 
 impl<'a> Ranking<'a> {
@@ -61,20 +61,23 @@ impl<'a> Ranking<'a> {
     /// users.
     pub fn prefer_usual_host(&mut self, user: &str) {
         let costs = self.eligible.iter().map(|ranked| ranked.cost.total());
-        let cost_limit = costs.fold(f64::INFINITY, f64::min) + STICKY_COST_TOLERANCE;
+        let cost_limit = costs.fold(f64::INFINITY, f64::min) + USUAL_HOST_EXTRA_COST_MAX;
         let candidates = self.eligible.iter().enumerate().filter(|(_, ranked)| ranked.cost.total() <= cost_limit);
-        if let Some((index, _)) = candidates.max_by_key(|(_, ranked)| rendezvous_weight(user, ranked.host)) {
+        if let Some((index, _)) = candidates.max_by_key(|(_, ranked)| rendezvous_hash(user, ranked.host)) {
             self.eligible[..=index].rotate_right(1);
         }
     }
 
     /// Hosts that are excluded only by filters such as `--where`, and so may become eligible.
     pub fn filtered_out(&self) -> impl Iterator<Item = &'a HostView> {
-        self.excluded.iter().filter(|(_, reason)| matches!(reason, Exclusion::FilterMismatch(_))).map(|(host, _)| *host)
+        self.excluded
+            .iter()
+            .filter(|(_, reason)| matches!(reason, ExclusionReason::FilterMismatch(_)))
+            .map(|(host, _)| *host)
     }
 
     /// Excludes the hosts that match `is_out`.
-    pub fn exclude(&mut self, reason: &Exclusion, should_exclude: impl Fn(&HostView) -> bool) {
+    pub fn exclude(&mut self, reason: &ExclusionReason, should_exclude: impl Fn(&HostView) -> bool) {
         let matching = self.eligible.iter().filter(|ranked| should_exclude(ranked.host));
         self.excluded.extend(matching.map(|ranked| (ranked.host, reason.clone())));
         self.eligible.retain(|ranked| !should_exclude(ranked.host));
@@ -85,14 +88,14 @@ impl<'a> Ranking<'a> {
 /// Late hosts follow the others of the same tie. A host that leads only by size shares its rank with smaller ones. The
 /// same seed gives the same order.
 #[must_use]
-pub fn rank<'a>(hosts: &'a [HostView], criteria: &Criteria, seed: u64) -> Ranking<'a> {
+pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());
     let mut excluded = Vec::new();
     let is_usable = usable_address_predicate(hosts);
     for host in hosts {
         match criteria
             .exclusion_reason(host)
-            .or_else(|| (!is_usable(host.address)).then_some(Exclusion::UnusableAddress))
+            .or_else(|| (!is_usable(host.address)).then_some(ExclusionReason::UnusableAddress))
         {
             None => eligible.push(host),
             Some(reason) => excluded.push((host, reason)),
@@ -101,10 +104,11 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &Criteria, seed: u64) -> Rankin
     let median = median_cores(eligible.iter().filter_map(|host| host.cores));
     let to_ranked = |host: &'a HostView| {
         let reported_cores = host.cores.unwrap_or(0);
-        let cores = if criteria.policy.is_classic() { reported_cores } else { capped_cores(reported_cores, median) };
-        Ranked { host, cost: criteria.policy.cost_with_cores(host, cores), cores }
+        let cores =
+            if criteria.policy.is_classic_policy() { reported_cores } else { capped_cores(reported_cores, median) };
+        RankedHost { host, cost: criteria.policy.cost_with_cores(host, cores), cores }
     };
-    let mut sorted: Vec<Ranked<'a>> = eligible.into_iter().map(to_ranked).collect();
+    let mut sorted: Vec<RankedHost<'a>> = eligible.into_iter().map(to_ranked).collect();
     // The id breaks ties, so that the result does not depend on the input order.
     sorted.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
     excluded
@@ -113,7 +117,7 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &Criteria, seed: u64) -> Rankin
 }
 
 /// FNV-1a over both values, followed by the SplitMix64 finaliser.
-fn rendezvous_weight(user: &str, host: &HostView) -> u64 {
+fn rendezvous_hash(user: &str, host: &HostView) -> u64 {
     let bytes = user.bytes().chain([0]).chain(*host.id.as_bytes());
     let hash =
         bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
@@ -132,33 +136,39 @@ fn usable_address_predicate(hosts: &[HostView]) -> impl Fn(IpAddr) -> bool {
 
 /// The best `count` of `hosts`, or as many as there are.
 #[must_use]
-pub fn pick<'a>(hosts: &'a [HostView], criteria: &Criteria, count: usize, seed: u64) -> Vec<&'a HostView> {
+pub fn pick_best_hosts<'a>(
+    hosts: &'a [HostView],
+    criteria: &SelectionCriteria,
+    count: usize,
+    seed: u64,
+) -> Vec<&'a HostView> {
     rank(hosts, criteria, seed).best(count)
 }
 
 /// The hosts that would be tied except for their size.
 #[derive(Debug, Default)]
-struct SmallerHosts {
+struct HostsTiedExceptForSize {
     /// The best host of the tie, the tie's end in cost order, and whether all its hosts are late.
     tie_key: Option<(usize, usize, bool)>,
     indices: Vec<usize>,
 }
 
 /// Picks from ties at random. `sorted` is in cost order, and the tie is a sliding window whose ends only move forward.
-fn shuffle_ties<'a>(sorted: &[Ranked<'a>], delta: f64, median: u32, rng: &mut SeededRng) -> Vec<Ranked<'a>> {
+fn shuffle_ties<'a>(sorted: &[RankedHost<'a>], delta: f64, median: u32, rng: &mut SeededRng) -> Vec<RankedHost<'a>> {
     let is_late = |index: usize| sorted[index].host.state == HostState::Late;
     let mut is_picked = vec![false; sorted.len()];
     let (mut best, mut end) = (0, 0);
     let (mut fresh, mut late) = (Vec::new(), Vec::new());
     let mut order = Vec::with_capacity(sorted.len());
     // The hosts that may be as good as a tie that leads only by size.
-    let mut idlest: Vec<usize> = (0..sorted.len()).filter(|index| load_per_core(&sorted[*index]).is_finite()).collect();
-    idlest.sort_by(|a, b| load_per_core(&sorted[*a]).total_cmp(&load_per_core(&sorted[*b])));
-    let mut idlest = &idlest[..];
-    let mut smaller = SmallerHosts::default();
+    let mut indices_by_load: Vec<usize> =
+        (0..sorted.len()).filter(|index| load_per_core(&sorted[*index]).is_finite()).collect();
+    indices_by_load.sort_by(|a, b| load_per_core(&sorted[*a]).total_cmp(&load_per_core(&sorted[*b])));
+    let mut indices_by_load = &indices_by_load[..];
+    let mut smaller = HostsTiedExceptForSize::default();
     while order.len() < sorted.len() {
-        if order.len() == SHARED_RANKS {
-            (idlest, smaller) = (&[], SmallerHosts::default());
+        if order.len() == SIZE_WEIGHTED_RANKS_MAX {
+            (indices_by_load, smaller) = (&[], HostsTiedExceptForSize::default());
         }
         while is_picked[best] {
             best += 1;
@@ -171,10 +181,11 @@ fn shuffle_ties<'a>(sorted: &[Ranked<'a>], delta: f64, median: u32, rng: &mut Se
             end += 1;
         }
         let (tie, tie_is_late) = if fresh.is_empty() { (&mut late, true) } else { (&mut fresh, false) };
-        idlest = &idlest[idlest.iter().take_while(|index| **index < end).count()..];
+        indices_by_load = &indices_by_load[indices_by_load.iter().take_while(|index| **index < end).count()..];
         // While the best host is unchanged, the set only loses the hosts that were picked.
         if smaller.tie_key != Some((best, end, tie_is_late)) {
-            let equally_idle = idlest.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted[*index]));
+            let equally_idle =
+                indices_by_load.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted[*index]));
             let is_candidate = |index: usize| index >= end && !is_picked[index] && is_late(index) == tie_is_late;
             smaller.tie_key = Some((best, end, tie_is_late));
             smaller.indices = equally_idle
@@ -182,7 +193,7 @@ fn shuffle_ties<'a>(sorted: &[Ranked<'a>], delta: f64, median: u32, rng: &mut Se
                 .collect();
             smaller.indices.sort_unstable();
         }
-        let next = pick_from_tie(sorted, tie, &smaller.indices, rng);
+        let next = pick_among_tied_hosts(sorted, tie, &smaller.indices, rng);
         if let Ok(index) = smaller.indices.binary_search(&next) {
             smaller.indices.remove(index);
         }

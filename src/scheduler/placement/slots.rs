@@ -1,6 +1,6 @@
 //! Assigns process slots to the chosen hosts, for the `-n`, `-s`, `-q` and `-x` options of `mpigen`.
 
-use super::rank::Ranked;
+use super::rank::RankedHost;
 use crate::facts::{Gpus, physical_cores};
 use crate::model::HostView;
 
@@ -44,7 +44,7 @@ pub struct HostSlots<'a> {
 impl HostSlots<'_> {
     /// The number of jobs to count as pending: the slots, or the cores if no slot count is written.
     #[must_use]
-    pub fn jobs(&self) -> u32 {
+    pub fn pending_job_count(&self) -> u32 {
         self.slots.unwrap_or(self.cores)
     }
 }
@@ -60,10 +60,10 @@ pub struct SlotAssignment<'a> {
 
 /// Takes the best hosts of `ranked` until `request` is met.
 #[must_use]
-pub fn assign_slots<'a>(ranked: &[Ranked<'a>], request: SlotRequest, slots: SlotsPerHost) -> SlotAssignment<'a> {
+pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: SlotsPerHost) -> SlotAssignment<'a> {
     let physical_core_count =
-        |ranked: &Ranked<'a>| physical_cores::from_host(ranked.host).unwrap_or(ranked.cores).min(ranked.cores);
-    let to_host_slots = |ranked: &Ranked<'a>| HostSlots {
+        |ranked: &RankedHost<'a>| physical_cores::from_host(ranked.host).unwrap_or(ranked.cores).min(ranked.cores);
+    let to_host_slots = |ranked: &RankedHost<'a>| HostSlots {
         host: ranked.host,
         slots: match slots {
             SlotsPerHost::Unspecified => None,

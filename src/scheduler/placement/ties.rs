@@ -4,18 +4,18 @@
 //! leads only by size is chosen at most in proportion to its share of the cores of equally idle hosts.
 
 use super::policy::Cost;
-use super::rank::Ranked;
+use super::rank::RankedHost;
 use crate::model::SeededRng;
 
 /// Core counts are capped at this multiple of the median.
-const MEDIAN_MULTIPLE_MAX: u32 = 8;
+const CORES_TO_MEDIAN_RATIO_MAX: u32 = 8;
 
 /// 4 GiB, expressed as 1 / GiB. Most jobs fit in it, so more memory is no reason to always prefer one host.
-const AMPLE_MEMORY_SCARCITY: f64 = 0.25;
+const AMPLE_MEMORY_COST: f64 = 0.25;
 
 /// An order is acceptable if it gives no host more than this many quarters of its share. The best of a few very
 /// different hosts therefore stays first.
-const SHARE_QUARTERS_MAX: u64 = 5;
+const FAIR_SHARE_MAX_IN_QUARTERS: u64 = 5;
 
 /// The median core count of the hosts that have any. With an even number of hosts it is the lower value, which a single
 /// misreporting host cannot raise.
@@ -27,7 +27,7 @@ pub(super) fn median_cores(cores: impl Iterator<Item = u32>) -> u32 {
 
 /// Applies the cap to a host's `cores`.
 pub(super) fn capped_cores(cores: u32, median: u32) -> u32 {
-    cores.min(median.saturating_mul(MEDIAN_MULTIPLE_MAX))
+    cores.min(median.saturating_mul(CORES_TO_MEDIAN_RATIO_MAX))
 }
 
 /// The thresholds within which a host is tied with the best.
@@ -45,10 +45,10 @@ pub(super) struct TieThresholds {
 
 impl TieThresholds {
     /// The thresholds for `best`. A delta of zero requests the exact order.
-    pub fn new(best: &Ranked<'_>, delta: f64, median: u32) -> Self {
+    pub fn new(best: &RankedHost<'_>, delta: f64, median: u32) -> Self {
         let (load, scarcity) = match best.cost {
-            Cost::Balanced { scarcity, .. } if delta > 0.0 => {
-                (load_per_core(best) + delta, scarcity.max(AMPLE_MEMORY_SCARCITY))
+            Cost::Balanced { memory_cost: scarcity, .. } if delta > 0.0 => {
+                (load_per_core(best) + delta, scarcity.max(AMPLE_MEMORY_COST))
             }
             Cost::Balanced { .. } | Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => {
                 (f64::NEG_INFINITY, 0.0)
@@ -58,34 +58,34 @@ impl TieThresholds {
     }
 
     /// Whether the host is tied by cost alone.
-    pub fn is_tied_by_cost(&self, host: &Ranked<'_>) -> bool {
+    pub fn is_tied_by_cost(&self, host: &RankedHost<'_>) -> bool {
         host.cost.total() <= self.cost
     }
 
     /// Whether the host is equally idle.
-    pub fn is_equally_idle(&self, host: &Ranked<'_>) -> bool {
+    pub fn is_equally_idle(&self, host: &RankedHost<'_>) -> bool {
         load_per_core(host) <= self.load
     }
 
     /// Whether the host ranks lower only because of its size.
-    pub fn is_tied_except_for_size(&self, host: &Ranked<'_>) -> bool {
-        let Cost::Balanced { scarcity, .. } = host.cost else { return false };
+    pub fn is_tied_except_for_size(&self, host: &RankedHost<'_>) -> bool {
+        let Cost::Balanced { memory_cost: scarcity, .. } = host.cost else { return false };
         host.cores >= self.median && self.is_equally_idle(host) && scarcity <= self.scarcity
     }
 }
 
 /// The load per core before the job starts. It is infinite under policies that ignore host size.
-pub(super) fn load_per_core(host: &Ranked<'_>) -> f64 {
+pub(super) fn load_per_core(host: &RankedHost<'_>) -> f64 {
     match host.cost {
-        Cost::Balanced { crowding, .. } => crowding - 1.0 / f64::from(host.cores),
+        Cost::Balanced { load_cost: crowding, .. } => crowding - 1.0 / f64::from(host.cores),
         Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => f64::INFINITY,
     }
 }
 
 /// Picks one of `tie` uniformly at random. If that would give those hosts too large a share, picks from them and
 /// `smaller`, weighted by cores. All values are indices into `sorted`.
-pub(super) fn pick_from_tie(
-    sorted: &[Ranked<'_>],
+pub(super) fn pick_among_tied_hosts(
+    sorted: &[RankedHost<'_>],
     tie: &mut Vec<usize>,
     smaller: &[usize],
     rng: &mut SeededRng,
@@ -100,16 +100,16 @@ pub(super) fn pick_from_tie(
         }
         total_cores += smaller.iter().map(cores).sum::<u64>();
     }
-    if smaller.is_empty() || total_cores * 4 <= largest * tie.len() as u64 * SHARE_QUARTERS_MAX {
+    if smaller.is_empty() || total_cores * 4 <= largest * tie.len() as u64 * FAIR_SHARE_MAX_IN_QUARTERS {
         return tie.swap_remove(rng.below(tie.len()));
     }
-    let mut ticket = rng.below(usize::try_from(total_cores).unwrap_or(usize::MAX)) as u64;
-    let is_winner = |index: &usize| {
-        let is_winner = ticket < cores(index);
-        ticket = ticket.saturating_sub(cores(index));
-        is_winner
+    let mut random_core_index = rng.below(usize::try_from(total_cores).unwrap_or(usize::MAX)) as u64;
+    let owns_drawn_core = |index: &usize| {
+        let owns_drawn_core = random_core_index < cores(index);
+        random_core_index = random_core_index.saturating_sub(cores(index));
+        owns_drawn_core
     };
-    match tie.iter().chain(smaller).position(is_winner) {
+    match tie.iter().chain(smaller).position(owns_drawn_core) {
         Some(index) if index < tie.len() => tie.swap_remove(index),
         Some(index) => smaller[index - tie.len()],
         None => tie.swap_remove(0),

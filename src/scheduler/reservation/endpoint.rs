@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::forwarder::Forwarder;
+use super::forwarder::ClaimForwarder;
 use super::ledger::Ledger;
-use crate::model::reservation::{RequestId, SETTLING, Topic, WAKE_UP};
+use crate::model::reservation::{RequestId, SETTLING_BIT, SubscriptionTopic, WAKE_UP_BIT};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, Timestamp};
 
 /// Period of expiry and process checks. The timer runs only while there are claims or reservations.
@@ -14,29 +14,29 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum time between two requests to the sensor.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Reservation state of one daemon. Call [`Endpoint::flush`] after every change.
+/// Reservation state of one daemon. Call [`Endpoint::take_outgoing_messages`] after every change.
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub struct ReservationEndpoint {
     /// The reservations on this host.
     pub ledger: Ledger,
-    forwarder: Forwarder,
+    forwarder: ClaimForwarder,
     outbox: Vec<(NodeId, Message)>,
-    events: BTreeSet<Topic>,
-    next_tick: Timestamp,
-    next_sample: Timestamp,
+    events: BTreeSet<SubscriptionTopic>,
+    next_tick_time: Timestamp,
+    next_sample_time: Timestamp,
 }
 
-impl Endpoint {
+impl ReservationEndpoint {
     /// Creates the state of a daemon that starts at `now`.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self {
             ledger: Ledger::new(now),
-            forwarder: Forwarder::default(),
+            forwarder: ClaimForwarder::default(),
             outbox: Vec::new(),
             events: BTreeSet::new(),
-            next_tick: now,
-            next_sample: now,
+            next_tick_time: now,
+            next_sample_time: now,
         }
     }
 
@@ -61,8 +61,9 @@ impl Endpoint {
     /// Handles an answer or a wake-up from `host`.
     pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
-            (ClaimAnswer::NotNow(flags), Some(id)) if flags & WAKE_UP != 0 => {
-                self.events.extend(self.forwarder.has_claim(host, request).then_some(Topic::Waiter(id.waiter)));
+            (ClaimAnswer::NotNow(flags), Some(id)) if flags & WAKE_UP_BIT != 0 => {
+                self.events
+                    .extend(self.forwarder.has_claim(host, request).then_some(SubscriptionTopic::Waiter(id.waiter)));
             }
             _ => self.forwarder.receive(host, request, answer),
         }
@@ -71,35 +72,35 @@ impl Endpoint {
     /// When [`Endpoint::tick`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
-        (!self.ledger.is_idle() || !self.forwarder.is_idle()).then_some(self.next_tick)
+        (!self.ledger.is_idle() || !self.forwarder.is_idle()).then_some(self.next_tick_time)
     }
 
     /// Runs the timers if they are due. `is_alive` reports whether a local process still runs.
     pub fn tick(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
-        if self.next_tick <= now {
-            self.next_tick = now.after(TICK_INTERVAL);
-            self.ledger.reap(now, &is_alive);
+        if self.next_tick_time <= now {
+            self.next_tick_time = now.after(TICK_INTERVAL);
+            self.ledger.end_dead_reservations(now, &is_alive);
             self.forwarder.tick(now);
-            self.forwarder.reap(now, &is_alive);
+            self.forwarder.cancel_dead_client_claims(now, &is_alive);
         }
     }
 
     /// Returns the messages to send to other hosts.
-    pub fn flush(&mut self, now: Timestamp, local_id: NodeId) -> Vec<(NodeId, Message)> {
+    pub fn take_outgoing_messages(&mut self, now: Timestamp, local_id: NodeId) -> Vec<(NodeId, Message)> {
         self.route_claims(now, local_id);
-        for (host, id) in self.ledger.take_wake_ups(now) {
-            let (request, answer) = (id.encode(), ClaimAnswer::NotNow(SETTLING | WAKE_UP));
+        for (host, id) in self.ledger.take_waiters_to_wake(now) {
+            let (request, answer) = (id.encode(), ClaimAnswer::NotNow(SETTLING_BIT | WAKE_UP_BIT));
             if host == local_id {
                 self.receive_answer(local_id, request, answer);
             } else {
                 self.outbox.push((host, Message::Claimed { request, answer }));
             }
         }
-        if now < self.next_sample {
-            self.next_tick = self.next_tick.min(self.next_sample);
+        if now < self.next_sample_time {
+            self.next_tick_time = self.next_tick_time.min(self.next_sample_time);
         } else if self.ledger.take_sample_request() {
-            self.next_sample = now.after(SAMPLE_INTERVAL_MIN);
-            self.events.insert(Topic::Sample);
+            self.next_sample_time = now.after(SAMPLE_INTERVAL_MIN);
+            self.events.insert(SubscriptionTopic::Sample);
         }
         std::mem::take(&mut self.outbox)
     }
@@ -111,7 +112,7 @@ impl Endpoint {
     }
 
     /// Returns the events to send to local subscribers.
-    pub fn take_events(&mut self) -> BTreeSet<Topic> {
+    pub fn take_events(&mut self) -> BTreeSet<SubscriptionTopic> {
         std::mem::take(&mut self.events)
     }
 

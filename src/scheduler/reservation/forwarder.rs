@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::ledger::{ARRIVAL_TIMEOUT, UNHELD_LIFETIME};
+use super::ledger::{HOLDER_ARRIVAL_TIMEOUT, UNUSED_GRANT_LIFETIME};
 use crate::model::reservation::{RequestId, expects_holder};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
@@ -14,18 +14,18 @@ const CLAIMS_MAX: usize = 8_192;
 const CLAIM_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Minimum time between two transmissions of an unanswered claim.
-const RESEND_AFTER: Duration = Duration::from_millis(50);
+const RESEND_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// An answer that no client collected in this time is outdated. It exceeds the time between two rounds of a waiter, so that
 /// a host on a slow link is heard in the next round.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
 
 /// The same for a refusal sent to an older client, which never collects the answers to its empty claims.
-const OLD_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
+const OLD_CLIENT_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
 
 /// Claims in progress, by target host and request number.
 #[derive(Clone, Debug, Default)]
-pub struct Forwarder {
+pub struct ClaimForwarder {
     claims: BTreeMap<(NodeId, u64), ForwardedClaim>,
     outbox: Vec<(NodeId, Claim)>,
 }
@@ -35,13 +35,13 @@ struct ForwardedClaim {
     claim: Claim,
     pid: Option<u32>,
     sent_at: Timestamp,
-    state: State,
+    state: ClaimState,
     /// Whether the host has ever granted this request.
     was_granted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum ClaimState {
     Sent,
     Answered(ClaimAnswer),
     /// The client has collected a refusal.
@@ -50,7 +50,7 @@ enum State {
     Granted,
 }
 
-impl Forwarder {
+impl ClaimForwarder {
     /// Returns the answer to `claim` if one has arrived. Otherwise queues the claim for sending.
     pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim, pid: Option<u32>) -> Option<ClaimAnswer> {
         let is_full = self.claims.len() >= CLAIMS_MAX;
@@ -59,14 +59,15 @@ impl Forwarder {
                 let age = now.since(tracked.sent_at);
                 let is_old_client = RequestId::decode(claim.request).is_none();
                 match tracked.state {
-                    State::Answered(ClaimAnswer::NotNow(_)) if is_old_client && age > OLD_REFUSAL_LIFETIME => {}
-                    State::Answered(answer) if age <= ANSWER_LIFETIME => {
+                    ClaimState::Answered(ClaimAnswer::NotNow(_))
+                        if is_old_client && age > OLD_CLIENT_REFUSAL_LIFETIME => {}
+                    ClaimState::Answered(answer) if age <= ANSWER_LIFETIME => {
                         let is_grant = matches!(answer, ClaimAnswer::Given(_));
-                        tracked.state = if is_grant { State::Granted } else { State::Refused };
+                        tracked.state = if is_grant { ClaimState::Granted } else { ClaimState::Refused };
                         return Some(answer);
                     }
-                    State::Sent if age < RESEND_AFTER => return None,
-                    State::Sent | State::Answered(_) | State::Refused | State::Granted => {}
+                    ClaimState::Sent if age < RESEND_INTERVAL_MIN => return None,
+                    ClaimState::Sent | ClaimState::Answered(_) | ClaimState::Refused | ClaimState::Granted => {}
                 }
             }
             None if is_full => {
@@ -76,7 +77,7 @@ impl Forwarder {
             Some(_) | None => {}
         }
         let was_granted = self.claims.get(&(host, claim.request)).is_some_and(|tracked| tracked.was_granted);
-        let tracked = ForwardedClaim { claim, pid, sent_at: now, state: State::Sent, was_granted };
+        let tracked = ForwardedClaim { claim, pid, sent_at: now, state: ClaimState::Sent, was_granted };
         self.claims.insert((host, claim.request), tracked);
         self.outbox.push((host, claim));
         None
@@ -88,7 +89,7 @@ impl Forwarder {
         tracked.was_granted |= matches!(answer, ClaimAnswer::Given(1..));
         match (tracked.claim.count == 0, answer == ClaimAnswer::Given(0)) {
             (true, true) => drop(self.claims.remove(&(host, request))),
-            (false, false) if tracked.state == State::Sent => tracked.state = State::Answered(answer),
+            (false, false) if tracked.state == ClaimState::Sent => tracked.state = ClaimState::Answered(answer),
             _ => {}
         }
     }
@@ -103,9 +104,10 @@ impl Forwarder {
     /// last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
         self.claims.retain(|(_, request), tracked| {
-            let awaits_holder = tracked.state == State::Granted && expects_holder(*request);
+            let awaits_holder = tracked.state == ClaimState::Granted && expects_holder(*request);
             let returns_grant = tracked.was_granted && tracked.claim.count == 0;
-            now.since(tracked.sent_at) <= if awaits_holder || returns_grant { ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
+            now.since(tracked.sent_at)
+                <= if awaits_holder || returns_grant { HOLDER_ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
         });
         let cancelled = self.claims.iter().filter(|(_, tracked)| tracked.claim.count == 0);
         self.outbox.extend(cancelled.map(|((host, _), tracked)| (*host, tracked.claim)));
@@ -113,17 +115,18 @@ impl Forwarder {
 
     /// Cancels the claims of dead clients. A grant is first left for its minimum lifetime, because the client may have
     /// started a background job without a holder.
-    pub fn reap(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
+    pub fn cancel_dead_client_claims(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         let mut checked = BTreeMap::new();
         for ((host, _), tracked) in &mut self.claims {
-            let is_protected = tracked.state == State::Granted && now.since(tracked.sent_at) < UNHELD_LIFETIME;
-            let Some(pid) = tracked.pid.filter(|_| tracked.claim.count > 0 && !is_protected) else { continue };
+            let is_recent_grant =
+                tracked.state == ClaimState::Granted && now.since(tracked.sent_at) < UNUSED_GRANT_LIFETIME;
+            let Some(pid) = tracked.pid.filter(|_| tracked.claim.count > 0 && !is_recent_grant) else { continue };
             // An older client starts its job after 200 ms of silence, without collecting the grant.
             if RequestId::decode(tracked.claim.request).is_some()
                 && !*checked.entry(pid).or_insert_with(|| is_alive(pid))
             {
                 let claim = tracked.claim.cancellation();
-                *tracked = ForwardedClaim { claim, pid: None, sent_at: now, state: State::Sent, ..*tracked };
+                *tracked = ForwardedClaim { claim, pid: None, sent_at: now, state: ClaimState::Sent, ..*tracked };
                 self.outbox.push((*host, tracked.claim));
             }
         }
@@ -150,8 +153,8 @@ mod tests {
     const CLAIM: Claim = Claim { request: 7, fitting: 1, count: 1, waits: true };
 
     #[test]
-    fn release_acknowledgement_is_not_a_grant() {
-        let mut forwarder = Forwarder::default();
+    fn cancellation_ack_is_not_returned_as_gpu_grant() {
+        let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
         for _ in 0..2 {
             forwarder.receive(HOST, 7, ClaimAnswer::Given(0));
@@ -161,7 +164,7 @@ mod tests {
 
     #[test]
     fn cancellation_is_sent_until_acknowledged() {
-        let mut forwarder = Forwarder::default();
+        let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, HOST, CLAIM, None);
         forwarder.receive(HOST, 7, ClaimAnswer::NotNow(0));
         forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
@@ -175,8 +178,8 @@ mod tests {
     }
 
     #[test]
-    fn overload_refuses() {
-        let mut forwarder = Forwarder::default();
+    fn claims_beyond_the_limit_are_refused() {
+        let mut forwarder = ClaimForwarder::default();
         for request in 100..100 + CLAIMS_MAX as u64 {
             forwarder.claim(NOW, HOST, Claim { request, ..CLAIM }, None);
         }
@@ -186,38 +189,41 @@ mod tests {
     #[test]
     fn dead_client_loses_its_grant_after_30_seconds() {
         let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
-        let mut forwarder = Forwarder::default();
+        let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, HOST, claim, Some(9));
         forwarder.receive(HOST, claim.request, ClaimAnswer::Given(1));
         assert_eq!(forwarder.claim(NOW, HOST, claim, Some(9)), Some(ClaimAnswer::Given(1)));
-        forwarder.reap(NOW, |_| false);
-        forwarder.reap(NOW.after(UNHELD_LIFETIME), |_| true);
+        forwarder.cancel_dead_client_claims(NOW, |_| false);
+        forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| true);
         assert_eq!(forwarder.take_outbox(), [(HOST, claim)]);
-        forwarder.reap(NOW.after(UNHELD_LIFETIME), |_| false);
+        forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| false);
         assert_eq!(forwarder.take_outbox(), [(HOST, claim.cancellation())]);
     }
 
     #[test]
     fn grant_is_returned_after_a_partition() {
         let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
-        let repeats = |answer, cancel: &dyn Fn(&mut Forwarder, Timestamp)| {
-            let mut forwarder = Forwarder::default();
+        let repeats = |answer, cancel: &dyn Fn(&mut ClaimForwarder, Timestamp)| {
+            let mut forwarder = ClaimForwarder::default();
             forwarder.claim(NOW, HOST, claim, Some(9));
             forwarder.receive(HOST, claim.request, answer);
             forwarder.claim(NOW, HOST, claim, Some(9));
-            let cancelled_at = NOW.after(UNHELD_LIFETIME);
+            let cancelled_at = NOW.after(UNUSED_GRANT_LIFETIME);
             cancel(&mut forwarder, cancelled_at);
-            [Duration::from_secs(40), 2 * ARRIVAL_TIMEOUT].map(|partition| {
+            [Duration::from_secs(40), 2 * HOLDER_ARRIVAL_TIMEOUT].map(|partition| {
                 forwarder.take_outbox();
                 forwarder.tick(cancelled_at.after(partition));
                 forwarder.take_outbox() == [(HOST, claim.cancellation())]
             })
         };
-        let by_client = |forwarder: &mut Forwarder, now: Timestamp| {
+        let by_client = |forwarder: &mut ClaimForwarder, now: Timestamp| {
             forwarder.claim(now, HOST, claim.cancellation(), Some(9));
         };
         assert_eq!(repeats(ClaimAnswer::Given(1), &by_client), [true, false]);
-        assert_eq!(repeats(ClaimAnswer::Given(1), &|forwarder, now| forwarder.reap(now, |_| false)), [true, false]);
+        assert_eq!(
+            repeats(ClaimAnswer::Given(1), &|forwarder, now| forwarder.cancel_dead_client_claims(now, |_| false)),
+            [true, false]
+        );
         assert_eq!(repeats(ClaimAnswer::NotNow(0), &by_client), [false, false]);
     }
 }

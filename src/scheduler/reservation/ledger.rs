@@ -12,21 +12,21 @@ mod tests;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::credit::Credits;
-use crate::model::reservation::{Hold, HoldAnswer, RequestId, SETTLING, expects_holder, lowest_bits};
+use super::credit::GpuTimeCredits;
+use crate::model::reservation::{Hold, HoldAnswer, RequestId, SETTLING_BIT, expects_holder, lowest_bits};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Lifetime of a grant that gets no holder.
-pub const UNHELD_LIFETIME: Duration = Duration::from_secs(30);
+pub const UNUSED_GRANT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Time for a holder to arrive: sshd's default `LoginGraceTime`, which bounds a password prompt.
-pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(120);
+pub const HOLDER_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Lifetime of a grant without GPUs. By then the job shows in the host's load.
-const HOST_GRANT_LIFETIME: Duration = Duration::from_secs(10);
+const NON_GPU_GRANT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// No GPU is granted for this long after a start. Holders renew every second.
-pub const RESTART_GRACE: Duration = Duration::from_secs(5);
+pub const RESTART_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A holder whose process cannot be watched (TCP, another PID namespace) must renew within this time.
 const LEASE_DURATION: Duration = Duration::from_secs(10);
@@ -35,33 +35,33 @@ const LEASE_DURATION: Duration = Duration::from_secs(10);
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// A driver can take this long to report a GPU as free after its job has ended.
-const RELEASE_SETTLE_TIME: Duration = Duration::from_millis(1_500);
+const DRIVER_RELEASE_DELAY_MAX: Duration = Duration::from_millis(1_500);
 
 /// A late holder that was told to ask again has precedence for this long.
-const LATE_HOLDER_PRECEDENCE: Duration = Duration::from_millis(500);
+const LATE_HOLDER_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
 
 /// A silent waiter is skipped after the first period and loses its position after the second.
-const WAITER_ACTIVE_TIMEOUT: Duration = Duration::from_secs(10);
-const WAITER_POSITION_TIMEOUT: Duration = Duration::from_secs(900);
+const WAITER_INACTIVITY_TIMEOUT: Duration = Duration::from_secs(10);
+const QUEUE_POSITION_LIFETIME: Duration = Duration::from_secs(900);
 
 /// Queue limits, per requesting host and in total. Further waiters join as room becomes available.
-const WAITERS_PER_HOST: usize = 256;
+const WAITERS_PER_HOST_MAX: usize = 256;
 const WAITERS_MAX: usize = 1_024;
 
 /// Bounds what local users can add by restoring reservations. A host has at most 16 GPUs.
-const HOLDS_PER_USER: usize = 32;
+const RESERVATIONS_PER_USER_MAX: usize = 32;
 
 /// A reservation has two processes: the command and its holder.
-const PROCESSES_MAX: usize = 2;
+const PROCESSES_PER_RESERVATION_MAX: usize = 2;
 
 /// Number of finished requests remembered, so that a delayed claim does not revive one.
-const FINISHED_MAX: usize = 256;
+const FINISHED_REQUESTS_MAX: usize = 256;
 
-const GPU_BITS: u32 = Claim::JOB_SLOT - 1;
+const ALL_GPUS_MASK: u32 = Claim::JOB_SLOT - 1;
 
 /// The local client that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Owner {
+pub struct ReservationOwner {
     /// Its user.
     pub uid: u32,
     /// Its process, if the daemon can see it.
@@ -79,18 +79,18 @@ pub struct Ledger {
     sampled_at: Option<Timestamp>,
     wants_sample: bool,
     /// Recently released GPUs, and until when a busy sample of them is not final.
-    released: (u32, Timestamp),
-    grace_ends: Timestamp,
-    late_holder_until: Timestamp,
-    grants: Vec<Grant>,
+    recently_released_gpus: (u32, Timestamp),
+    restart_grace_end: Timestamp,
+    late_holder_priority_end: Timestamp,
+    grants: Vec<GpuGrant>,
     queue: Vec<QueueEntry>,
-    finished: VecDeque<u64>,
-    credits: Credits,
-    advanced_at: Timestamp,
+    finished_requests: VecDeque<u64>,
+    credits: GpuTimeCredits,
+    last_update_time: Timestamp,
 }
 
 #[derive(Clone, Debug)]
-struct Grant {
+struct GpuGrant {
     requester: NodeId,
     request: u64,
     devices: u32,
@@ -98,12 +98,12 @@ struct Grant {
     /// Applies unless the holder's processes are watched.
     expires_at: Timestamp,
     last_busy: Option<Timestamp>,
-    holder: Option<Holder>,
+    holder: Option<ReservationHolder>,
 }
 
 #[derive(Clone, Debug)]
-struct Holder {
-    owner: Owner,
+struct ReservationHolder {
+    owner: ReservationOwner,
     processes: Vec<u32>,
     arrived_at: Timestamp,
 }
@@ -117,9 +117,9 @@ struct QueueEntry {
     ready_at: Timestamp,
     /// An inactive entry only preserves a position.
     is_active: bool,
-    is_woken: bool,
+    wake_up_sent: bool,
     /// GPU-seconds charged for GPUs set aside. They are refunded when a holder arrives.
-    charged: f64,
+    charged_gpu_seconds: f64,
 }
 
 impl QueueEntry {
@@ -138,22 +138,22 @@ impl Ledger {
             free_gpus: 0,
             sampled_at: None,
             wants_sample: false,
-            released: (0, now),
-            grace_ends: now.after(RESTART_GRACE),
-            late_holder_until: now,
+            recently_released_gpus: (0, now),
+            restart_grace_end: now.after(RESTART_GRACE_PERIOD),
+            late_holder_priority_end: now,
             grants: Vec::new(),
             queue: Vec::new(),
-            finished: VecDeque::new(),
-            credits: Credits::default(),
-            advanced_at: now,
+            finished_requests: VecDeque::new(),
+            credits: GpuTimeCredits::default(),
+            last_update_time: now,
         }
     }
 
     /// Records a sample: the GPUs that exist and those that are idle.
-    pub fn observe(&mut self, now: Timestamp, (all_gpus, free_gpus): (u32, u32)) {
-        self.advance(now);
+    pub fn record_gpu_sample(&mut self, now: Timestamp, (all_gpus, free_gpus): (u32, u32)) {
+        self.charge_and_expire(now);
         (self.all_gpus, self.free_gpus, self.sampled_at, self.wants_sample) = (all_gpus, free_gpus, Some(now), false);
-        self.released.0 &= !free_gpus;
+        self.recently_released_gpus.0 &= !free_gpus;
         for grant in self.grants.iter_mut().filter(|grant| grant.devices & all_gpus & !free_gpus != 0) {
             grant.last_busy = Some(now);
         }
@@ -162,7 +162,7 @@ impl Ledger {
     /// Answers a claim from host `requester`. The answer is never `Open`, on which older clients start without a
     /// reservation.
     pub fn answer_claim(&mut self, now: Timestamp, requester: NodeId, claim: Claim) -> ClaimAnswer {
-        self.advance(now);
+        self.charge_and_expire(now);
         if claim.count == 0 {
             self.cancel(now, requester, claim);
             return ClaimAnswer::Given(0);
@@ -172,33 +172,33 @@ impl Ledger {
         {
             return ClaimAnswer::Given(grant.devices);
         }
-        if self.finished.contains(&claim.request) {
+        if self.finished_requests.contains(&claim.request) {
             return ClaimAnswer::NotNow(0);
         }
         let position = self.enqueue(now, requester, claim);
         let try_pick = |idle: u32| {
-            let (remaining, ahead) = self.after_earlier_waiters(now, position, claim, idle);
+            let (remaining, ahead) = self.gpus_left_by_earlier_waiters(now, position, claim, idle);
             (pick_bits(claim.fitting & remaining, claim.count), ahead)
         };
-        let wants_gpus = claim.fitting & GPU_BITS != 0;
+        let wants_gpus = claim.fitting & ALL_GPUS_MASK != 0;
         let is_blocked = wants_gpus && (!self.can_grant(now) || self.is_throttled(now, requester));
         let (devices, ahead) = try_pick(self.free_gpus);
         let Some(devices) = devices.filter(|_| !is_blocked) else {
-            let is_settling = try_pick(self.possibly_free(now)).0.is_some();
-            self.wants_sample |= is_settling && (devices.is_none() || !self.is_fresh(now));
-            let flag = if is_settling && RequestId::decode(claim.request).is_some() { SETTLING } else { 0 };
+            let may_be_free_soon = try_pick(self.possibly_free_gpus(now)).0.is_some();
+            self.wants_sample |= may_be_free_soon && (devices.is_none() || !self.has_recent_sample(now));
+            let flag = if may_be_free_soon && RequestId::decode(claim.request).is_some() { SETTLING_BIT } else { 0 };
             return ClaimAnswer::NotNow(ahead | flag);
         };
         if let Some(position) = position {
             self.queue[position].is_active = false;
         }
         let lifetime = match (wants_gpus, expects_holder(claim.request)) {
-            (false, _) => HOST_GRANT_LIFETIME,
-            (true, false) => UNHELD_LIFETIME,
-            (true, true) => ARRIVAL_TIMEOUT,
+            (false, _) => NON_GPU_GRANT_LIFETIME,
+            (true, false) => UNUSED_GRANT_LIFETIME,
+            (true, true) => HOLDER_ARRIVAL_TIMEOUT,
         };
         let (request, expires_at) = (claim.request, now.after(lifetime));
-        self.grants.push(Grant {
+        self.grants.push(GpuGrant {
             requester,
             request,
             devices,
@@ -211,32 +211,36 @@ impl Ledger {
     }
 
     /// Lets a local holder take over, renew or restore a reservation.
-    pub fn hold(&mut self, now: Timestamp, hold: Hold, owner: Owner) -> HoldAnswer {
-        self.advance(now);
-        self.wants_sample |= !self.is_fresh(now);
+    pub fn hold(&mut self, now: Timestamp, hold: Hold, owner: ReservationOwner) -> HoldAnswer {
+        self.charge_and_expire(now);
+        self.wants_sample |= !self.has_recent_sample(now);
         if hold.running_on != 0 {
             // A running job outranks a grant whose job has not started. That job's holder will reserve again.
-            let conflicts = |grant: &Grant| grant.devices & hold.running_on != 0 || grant.request == hold.request;
+            let conflicts = |grant: &GpuGrant| grant.devices & hold.running_on != 0 || grant.request == hold.request;
             self.grants.retain(|grant| grant.holder.is_some() || !conflicts(grant));
         }
-        let existing = self.grants.iter().position(|grant| grant.request == hold.request && grant.devices <= GPU_BITS);
+        let existing =
+            self.grants.iter().position(|grant| grant.request == hold.request && grant.devices <= ALL_GPUS_MASK);
         let index = match existing.map_or_else(|| self.grant_to_holder(now, hold, owner.uid), Ok) {
             Ok(index) => index,
             Err(answer) => return answer,
         };
         let grant = &mut self.grants[index];
-        let holder =
-            grant.holder.get_or_insert_with(|| Holder { owner: owner.clone(), processes: Vec::new(), arrived_at: now });
+        let holder = grant.holder.get_or_insert_with(|| ReservationHolder {
+            owner: owner.clone(),
+            processes: Vec::new(),
+            arrived_at: now,
+        });
         if holder.owner.uid != owner.uid {
             return HoldAnswer::Unavailable;
         }
         let new_process = owner.pid.filter(|pid| !holder.processes.contains(pid));
         holder.processes.extend(new_process);
-        holder.processes.truncate(PROCESSES_MAX);
+        holder.processes.truncate(PROCESSES_PER_RESERVATION_MAX);
         holder.owner = owner;
         grant.expires_at = now.after(LEASE_DURATION);
         for entry in self.queue.extract_if(.., |entry| entry.belongs_to(grant.requester, hold.request)) {
-            self.credits.charge(now, entry.requester, -entry.charged);
+            self.credits.charge(now, entry.requester, -entry.charged_gpu_seconds);
         }
         // Only sampled time counts: a stopped sensor must not make a busy GPU look idle.
         let idle = self
@@ -247,54 +251,54 @@ impl Ledger {
 
     /// Ends a reservation that user `uid` holds.
     pub fn release(&mut self, now: Timestamp, request: u64, uid: u32) {
-        self.advance(now);
+        self.charge_and_expire(now);
         self.end_grants(now, |grant| grant.request == request && grant.is_held_by(uid));
     }
 
     /// Ends the reservations whose processes have all died.
-    pub fn reap(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
+    pub fn end_dead_reservations(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         for grant in &mut self.grants {
             if let Some(holder) = grant.holder.as_mut().filter(|holder| !holder.processes.is_empty()) {
                 holder.processes.retain(|pid| is_alive(*pid));
                 grant.expires_at = now;
             }
         }
-        self.advance(now);
+        self.charge_and_expire(now);
     }
 
     /// Charges for GPUs set aside, and expires grants and silent waiters.
-    pub fn advance(&mut self, now: Timestamp) {
-        let elapsed = now.since(self.advanced_at).min(WAITER_ACTIVE_TIMEOUT).as_secs_f64();
-        self.advanced_at = now;
+    pub fn charge_and_expire(&mut self, now: Timestamp) {
+        let elapsed = now.since(self.last_update_time).min(WAITER_INACTIVITY_TIMEOUT).as_secs_f64();
+        self.last_update_time = now;
         for (position, devices) in self.set_aside(now) {
-            let cost = f64::from((devices & GPU_BITS).count_ones()) * elapsed;
-            self.queue[position].charged += cost;
+            let cost = f64::from((devices & ALL_GPUS_MASK).count_ones()) * elapsed;
+            self.queue[position].charged_gpu_seconds += cost;
             self.credits.charge(now, self.queue[position].requester, cost);
         }
         self.end_grants(now, |grant| {
             grant.expires_at <= now && grant.holder.as_ref().is_none_or(|holder| holder.processes.is_empty())
         });
         self.queue.retain_mut(|entry| {
-            let silence = now.since(entry.last_heard);
-            entry.is_active &= silence <= WAITER_ACTIVE_TIMEOUT;
-            silence <= WAITER_POSITION_TIMEOUT
+            let time_since_last_claim = now.since(entry.last_heard);
+            entry.is_active &= time_since_last_claim <= WAITER_INACTIVITY_TIMEOUT;
+            time_since_last_claim <= QUEUE_POSITION_LIFETIME
         });
-        if self.released.1 <= now {
-            self.released.0 = 0;
+        if self.recently_released_gpus.1 <= now {
+            self.recently_released_gpus.0 = 0;
         }
     }
 
     /// Returns the waiters that can now be served, each once per claim that it sent.
-    pub fn take_wake_ups(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
+    pub fn take_waiters_to_wake(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
         let (can_grant, mut woken) = (self.can_grant(now), Vec::new());
         for (position, devices) in self.set_aside(now) {
-            let QueueEntry { requester, claim, is_woken, .. } = self.queue[position];
-            if is_woken || !(can_grant || devices == Claim::JOB_SLOT) {
+            let QueueEntry { requester, claim, wake_up_sent, .. } = self.queue[position];
+            if wake_up_sent || !(can_grant || devices == Claim::JOB_SLOT) {
                 continue;
             }
-            let (remaining, _) = self.after_earlier_waiters(now, Some(position), claim, self.free_gpus);
+            let (remaining, _) = self.gpus_left_by_earlier_waiters(now, Some(position), claim, self.free_gpus);
             if pick_bits(claim.fitting & remaining, claim.count).is_some() {
-                self.queue[position].is_woken = true;
+                self.queue[position].wake_up_sent = true;
                 woken.extend(RequestId::decode(claim.request).map(|id| (requester, id)));
             }
         }
@@ -320,35 +324,36 @@ impl Ledger {
 
     /// The GPUs, start time and user name of each reservation.
     pub fn reservations(&self) -> impl Iterator<Item = (u32, Timestamp, Option<&str>)> {
-        self.grants.iter().filter(|grant| grant.devices & GPU_BITS != 0).map(|grant| {
+        self.grants.iter().filter(|grant| grant.devices & ALL_GPUS_MASK != 0).map(|grant| {
             let user = grant.holder.as_ref().and_then(|holder| holder.owner.name.as_deref());
-            (grant.devices & GPU_BITS, grant.granted_at, user)
+            (grant.devices & ALL_GPUS_MASK, grant.granted_at, user)
         })
     }
 
     /// The number of requests waiting for GPUs.
     #[must_use]
     pub fn waiting_count(&self) -> usize {
-        self.queue.iter().filter(|entry| entry.is_active && entry.claim.fitting & GPU_BITS != 0).count()
+        self.queue.iter().filter(|entry| entry.is_active && entry.claim.fitting & ALL_GPUS_MASK != 0).count()
     }
 
     /// Makes a grant for a holder that has none. A late holder has already had its turn, so it does not queue.
     fn grant_to_holder(&mut self, now: Timestamp, hold: Hold, uid: u32) -> Result<usize, HoldAnswer> {
-        if self.grants.iter().filter(|grant| grant.is_held_by(uid)).count() >= HOLDS_PER_USER {
+        if self.grants.iter().filter(|grant| grant.is_held_by(uid)).count() >= RESERVATIONS_PER_USER_MAX {
             return Err(HoldAnswer::Unavailable);
         }
-        let pick_from = |idle: u32| pick_bits(hold.acceptable_gpus & GPU_BITS & self.ungranted(idle), hold.count);
+        let pick_from =
+            |idle: u32| pick_bits(hold.acceptable_gpus & ALL_GPUS_MASK & self.ungranted_gpus(idle), hold.count);
         let devices = match pick_from(self.free_gpus) {
             _ if hold.running_on != 0 => hold.running_on,
-            Some(devices) if self.grace_ends <= now && self.is_fresh(now) => devices,
-            _ if pick_from(self.possibly_free(now)).is_none() => return Err(HoldAnswer::Unavailable),
+            Some(devices) if self.restart_grace_end <= now && self.has_recent_sample(now) => devices,
+            _ if pick_from(self.possibly_free_gpus(now)).is_none() => return Err(HoldAnswer::Unavailable),
             _ => {
-                (self.late_holder_until, self.wants_sample) = (now.after(LATE_HOLDER_PRECEDENCE), true);
+                (self.late_holder_priority_end, self.wants_sample) = (now.after(LATE_HOLDER_PRIORITY_PERIOD), true);
                 return Err(HoldAnswer::Settling);
             }
         };
         let (request, granted_at) = (hold.request, now.before(Duration::from_secs(hold.age_seconds.into())));
-        self.grants.push(Grant {
+        self.grants.push(GpuGrant {
             requester: hold.host,
             request,
             devices,
@@ -375,22 +380,27 @@ impl Ledger {
 
     fn mark_finished(&mut self, request: u64) {
         // Older clients reuse a request number after cancelling it.
-        if RequestId::decode(request).is_some() && !self.finished.contains(&request) {
-            self.finished.truncate(FINISHED_MAX - 1);
-            self.finished.push_front(request);
+        if RequestId::decode(request).is_some() && !self.finished_requests.contains(&request) {
+            self.finished_requests.truncate(FINISHED_REQUESTS_MAX - 1);
+            self.finished_requests.push_front(request);
         }
     }
 
-    fn end_grants(&mut self, now: Timestamp, has_ended: impl Fn(&Grant) -> bool) {
-        let ended: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
+    fn end_grants(&mut self, now: Timestamp, has_ended: impl Fn(&GpuGrant) -> bool) {
+        let ended: Vec<GpuGrant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
         for grant in ended {
             if grant.holder.is_some() {
-                self.released = (self.released.0 | grant.devices, now.after(RELEASE_SETTLE_TIME));
+                self.recently_released_gpus =
+                    (self.recently_released_gpus.0 | grant.devices, now.after(DRIVER_RELEASE_DELAY_MAX));
                 self.wants_sample = true;
                 self.mark_finished(grant.request);
             } else if grant.last_busy.is_none() {
                 let seconds = now.min(grant.expires_at).since(grant.granted_at).as_secs_f64();
-                self.credits.charge(now, grant.requester, f64::from((grant.devices & GPU_BITS).count_ones()) * seconds);
+                self.credits.charge(
+                    now,
+                    grant.requester,
+                    f64::from((grant.devices & ALL_GPUS_MASK).count_ones()) * seconds,
+                );
             }
         }
     }
@@ -403,19 +413,20 @@ impl Ledger {
             last_heard: now,
             ready_at: now,
             is_active: true,
-            is_woken: false,
-            charged: 0.0,
+            wake_up_sent: false,
+            charged_gpu_seconds: 0.0,
         };
         if let Some(position) = self.queue.iter().position(|entry| entry.belongs_to(requester, claim.request)) {
             let entry = &mut self.queue[position];
             let ready_at = if entry.claim.fitting == 0 { now } else { entry.ready_at };
-            *entry = QueueEntry { ready_at, charged: entry.charged, ..new_entry };
+            *entry = QueueEntry { ready_at, charged_gpu_seconds: entry.charged_gpu_seconds, ..new_entry };
             return Some(position);
         }
         if !claim.waits {
             return None;
         }
-        let host_is_full = self.queue.iter().filter(|entry| entry.requester == requester).count() >= WAITERS_PER_HOST;
+        let host_is_full =
+            self.queue.iter().filter(|entry| entry.requester == requester).count() >= WAITERS_PER_HOST_MAX;
         if host_is_full || self.queue.len() >= WAITERS_MAX {
             let evicted = self
                 .queue
@@ -428,12 +439,18 @@ impl Ledger {
     }
 
     /// Returns what the waiters before `position` leave of `idle`, and how many of them compete with `claim`.
-    fn after_earlier_waiters(&self, now: Timestamp, position: Option<usize>, claim: Claim, idle: u32) -> (u32, u32) {
+    fn gpus_left_by_earlier_waiters(
+        &self,
+        now: Timestamp,
+        position: Option<usize>,
+        claim: Claim,
+        idle: u32,
+    ) -> (u32, u32) {
         let ready_at = position.map(|position| self.queue[position].ready_at);
-        let (mut remaining, mut ahead) = (self.ungranted(idle), 0);
+        let (mut remaining, mut ahead) = (self.ungranted_gpus(idle), 0);
         for entry in self.queue[..position.unwrap_or(self.queue.len())].iter().filter(|entry| entry.is_active) {
             let is_undecided = entry.claim.fitting == 0 && ready_at.is_some_and(|ready_at| entry.last_heard < ready_at);
-            remaining &= if is_undecided { 0 } else { !self.set_aside_for(now, entry, remaining) };
+            remaining &= if is_undecided { 0 } else { !self.gpus_set_aside_for(now, entry, remaining) };
             ahead += u32::from(is_undecided || claim.fitting == 0 || entry.claim.fitting & claim.fitting != 0);
         }
         (remaining, ahead)
@@ -441,9 +458,9 @@ impl Ledger {
 
     /// The queue positions for which something is set aside, and what.
     fn set_aside(&self, now: Timestamp) -> Vec<(usize, u32)> {
-        let (mut remaining, mut shares) = (self.ungranted(self.free_gpus), Vec::new());
+        let (mut remaining, mut shares) = (self.ungranted_gpus(self.free_gpus), Vec::new());
         for (position, entry) in self.queue.iter().enumerate() {
-            let share = self.set_aside_for(now, entry, remaining);
+            let share = self.gpus_set_aside_for(now, entry, remaining);
             if share != 0 {
                 remaining &= !share;
                 shares.push((position, share));
@@ -453,7 +470,7 @@ impl Ledger {
     }
 
     /// The part of `available` that is set aside for `entry`.
-    fn set_aside_for(&self, now: Timestamp, entry: &QueueEntry, available: u32) -> u32 {
+    fn gpus_set_aside_for(&self, now: Timestamp, entry: &QueueEntry, available: u32) -> u32 {
         let Claim { fitting, count, .. } = entry.claim;
         if !entry.is_active
             || fitting & available == 0
@@ -468,30 +485,31 @@ impl Ledger {
 
     /// A host without credit gets one unclaimed grant at a time.
     fn is_throttled(&self, now: Timestamp, requester: NodeId) -> bool {
-        let is_unclaimed =
-            |grant: &Grant| grant.requester == requester && grant.holder.is_none() && grant.devices != Claim::JOB_SLOT;
+        let is_unclaimed = |grant: &GpuGrant| {
+            grant.requester == requester && grant.holder.is_none() && grant.devices != Claim::JOB_SLOT
+        };
         self.credits.is_exhausted(now, requester) && self.grants.iter().any(is_unclaimed)
     }
 
-    fn ungranted(&self, idle: u32) -> u32 {
+    fn ungranted_gpus(&self, idle: u32) -> u32 {
         self.grants.iter().fold(idle | Claim::JOB_SLOT, |remaining, grant| remaining & !grant.devices)
     }
 
     /// The GPUs that the next sample might show as idle.
-    fn possibly_free(&self, now: Timestamp) -> u32 {
-        if self.is_fresh(now) { self.free_gpus | self.released.0 } else { GPU_BITS }
+    fn possibly_free_gpus(&self, now: Timestamp) -> u32 {
+        if self.has_recent_sample(now) { self.free_gpus | self.recently_released_gpus.0 } else { ALL_GPUS_MASK }
     }
 
-    fn is_fresh(&self, now: Timestamp) -> bool {
+    fn has_recent_sample(&self, now: Timestamp) -> bool {
         self.sampled_at.is_some_and(|sampled_at| now.since(sampled_at) <= SAMPLE_AGE_MAX)
     }
 
     fn can_grant(&self, now: Timestamp) -> bool {
-        self.grace_ends.max(self.late_holder_until) <= now && self.is_fresh(now)
+        self.restart_grace_end.max(self.late_holder_priority_end) <= now && self.has_recent_sample(now)
     }
 }
 
-impl Grant {
+impl GpuGrant {
     fn is_held_by(&self, uid: u32) -> bool {
         self.holder.as_ref().is_some_and(|holder| holder.owner.uid == uid)
     }

@@ -4,27 +4,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::endpoint::Endpoint;
-use super::ledger::Owner;
-use super::waiter::{Verdict, WaitLimit, Waiter};
-use crate::model::reservation::{Hold, HoldAnswer, RequestId, Topic};
+use super::endpoint::ReservationEndpoint;
+use super::ledger::ReservationOwner;
+use super::waiter::{ClaimOutcome, WaitLimit, Waiter};
+use crate::model::reservation::{Hold, HoldAnswer, RequestId, SubscriptionTopic};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, SeededRng, Timestamp};
 
 /// Jobs are submitted on all hosts. Only the first three have GPUs.
-const HOSTS: usize = 5;
-const GPU_HOSTS: usize = 3;
-const LOSS_PERCENT: usize = 10;
+const HOST_COUNT: usize = 5;
+const GPU_HOST_COUNT: usize = 3;
+const PACKET_LOSS_PERCENT: usize = 10;
 const HOUR_MILLIS: usize = 3_600_000;
 
 #[derive(Clone, Copy)]
 struct Workload {
     jobs: u32,
     /// The number of jobs in the system at any time.
-    concurrent: usize,
+    concurrent_jobs: usize,
     /// The GPUs of each GPU host.
     gpus: u32,
     /// Each job's GPU count is chosen from these.
-    sizes: &'static [u8],
+    gpu_count_choices: &'static [u8],
     run_millis: fn(&mut SeededRng) -> usize,
     /// Whether there are partitions, daemon restarts and killed waiters.
     has_faults: bool,
@@ -42,7 +42,7 @@ enum Event {
 }
 
 #[derive(Clone, Copy)]
-enum Phase {
+enum JobPhase {
     Paused,
     Claiming(usize, Claim),
     LoggingIn(usize, Hold),
@@ -55,25 +55,25 @@ struct Job {
     waiter: Waiter,
     submitted: Timestamp,
     deadline: Timestamp,
-    phase: Phase,
+    phase: JobPhase,
 }
 
 #[derive(Default)]
 struct Host {
-    daemon: Option<Endpoint>,
-    cut_off_until: Timestamp,
+    daemon: Option<ReservationEndpoint>,
+    partitioned_until: Timestamp,
     /// GPUs with a running job, and those of them that the sensor sees as busy.
-    occupied: u32,
-    visible: u32,
+    occupied_gpus: u32,
+    gpus_sampled_as_busy: u32,
 }
 
 #[derive(Debug, Default)]
-struct Totals {
+struct SimulationTotals {
     /// By GPU count.
     submitted: BTreeMap<u8, u32>,
     completed: BTreeMap<u8, u32>,
     cancelled: u32,
-    too_late: u32,
+    late_holder_count: u32,
     restarts: u32,
     partitions: u32,
 }
@@ -85,7 +85,7 @@ struct Simulation {
     events: BTreeMap<(Timestamp, u64), Event>,
     hosts: Vec<Host>,
     jobs: BTreeMap<u32, Job>,
-    totals: Totals,
+    totals: SimulationTotals,
 }
 
 fn id(host: usize) -> NodeId {
@@ -93,24 +93,24 @@ fn id(host: usize) -> NodeId {
 }
 
 impl Simulation {
-    fn run(workload: Workload, seed: u64) -> Totals {
+    fn run(workload: Workload, seed: u64) -> SimulationTotals {
         let mut world = Self {
             workload,
             now: Timestamp::default(),
             rng: SeededRng::new(seed),
             events: BTreeMap::new(),
-            hosts: (0..HOSTS).map(|_| Host::default()).collect(),
+            hosts: (0..HOST_COUNT).map(|_| Host::default()).collect(),
             jobs: BTreeMap::new(),
-            totals: Totals::default(),
+            totals: SimulationTotals::default(),
         };
         for event in
-            (0..HOSTS).map(Event::Start).chain([Event::Tick]).chain(workload.has_faults.then_some(Event::Fault))
+            (0..HOST_COUNT).map(Event::Start).chain([Event::Tick]).chain(workload.has_faults.then_some(Event::Fault))
         {
             world.schedule(0, event);
         }
         let mut job_ids = 0..workload.jobs;
         while !job_ids.is_empty() || !world.jobs.is_empty() {
-            job_ids.by_ref().take(workload.concurrent - world.jobs.len()).for_each(|job_id| world.submit(job_id));
+            job_ids.by_ref().take(workload.concurrent_jobs - world.jobs.len()).for_each(|job_id| world.submit(job_id));
             world.next_event();
         }
         let end = world.now.after(Duration::from_secs(150));
@@ -133,12 +133,12 @@ impl Simulation {
     }
 
     fn submit(&mut self, job_id: u32) {
-        let size = *self.rng.choose(self.workload.sizes).unwrap();
+        let size = *self.rng.choose(self.workload.gpu_count_choices).unwrap();
         *self.totals.submitted.entry(size).or_default() += 1;
         let request = RequestId { expects_holder: true, waiter: job_id, attempt: 0 };
         let waiter = Waiter::new(self.now, request, size, WaitLimit::Forever);
-        let (origin, deadline) = (self.rng.below(HOSTS), self.schedule(0, Event::Step(job_id)));
-        self.jobs.insert(job_id, Job { origin, size, waiter, submitted: self.now, deadline, phase: Phase::Paused });
+        let (origin, deadline) = (self.rng.below(HOST_COUNT), self.schedule(0, Event::Step(job_id)));
+        self.jobs.insert(job_id, Job { origin, size, waiter, submitted: self.now, deadline, phase: JobPhase::Paused });
     }
 
     fn next_event(&mut self) {
@@ -164,21 +164,21 @@ impl Simulation {
             }
             Event::Sample(host) => {
                 let gpus = self.workload.gpus;
-                let free = gpus & !self.hosts[host].visible;
-                self.with_daemon(host, |daemon| daemon.ledger.observe(now, (gpus, free)));
+                let free = gpus & !self.hosts[host].gpus_sampled_as_busy;
+                self.with_daemon(host, |daemon| daemon.ledger.record_gpu_sample(now, (gpus, free)));
             }
-            Event::Start(host) => self.hosts[host].daemon = Some(Endpoint::new(now)),
+            Event::Start(host) => self.hosts[host].daemon = Some(ReservationEndpoint::new(now)),
             Event::Tick => {
                 let alive: BTreeSet<u32> = self.jobs.keys().copied().collect();
-                for host in 0..HOSTS {
+                for host in 0..HOST_COUNT {
                     self.with_daemon(host, |daemon| daemon.tick(now, |pid| alive.contains(&pid)));
                 }
                 self.schedule(500, Event::Tick);
             }
             Event::Fault => {
-                let (host, millis) = (self.rng.below(HOSTS), self.rng.below(20_000));
+                let (host, millis) = (self.rng.below(HOST_COUNT), self.rng.below(20_000));
                 if self.rng.below(2) == 0 {
-                    self.hosts[host].cut_off_until = self.after_millis(millis);
+                    self.hosts[host].partitioned_until = self.after_millis(millis);
                     self.totals.partitions += 1;
                 } else {
                     self.hosts[host].daemon = None;
@@ -192,44 +192,46 @@ impl Simulation {
 
     /// Advances a job. Returns the milliseconds until its next step, or `None` if its process has ended.
     fn step(&mut self, job_id: u32, job: &mut Job) -> Option<usize> {
-        let (now, owner) = (self.now, Owner { uid: 0, pid: Some(job_id), name: None });
+        let (now, owner) = (self.now, ReservationOwner { uid: 0, pid: Some(job_id), name: None });
         match job.phase {
-            Phase::Paused if self.workload.has_faults && self.rng.below(200) == 0 => {
+            JobPhase::Paused if self.workload.has_faults && self.rng.below(200) == 0 => {
                 self.totals.cancelled += 1;
                 None
             }
-            Phase::Paused => {
+            JobPhase::Paused => {
                 let wait_max = (self.workload.wait_max)(job.size);
                 assert!(now.since(job.submitted) < wait_max, "job {job_id} with {} GPUs is starving", job.size);
-                job.phase = Phase::Claiming(0, job.waiter.build_claim(now, id(0), self.workload.gpus));
+                job.phase = JobPhase::Claiming(0, job.waiter.build_claim(now, id(0), self.workload.gpus));
                 self.step(job_id, job)
             }
-            Phase::Claiming(host, claim) => Some(self.poll_claim(job_id, job, host, claim)),
-            Phase::LoggingIn(host, hold) => match self.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner))
-            {
-                Some(HoldAnswer::Held { devices, .. }) => {
-                    assert_eq!(self.hosts[host].occupied & devices, 0, "job {job_id} is double-booked");
-                    assert_eq!(devices.count_ones(), u32::from(hold.count));
-                    self.hosts[host].occupied |= devices;
-                    // Half of the jobs never show in a sample, so only the reservation protects them.
-                    self.hosts[host].visible |= devices * (job_id % 2);
-                    let millis = (self.workload.run_millis)(&mut self.rng);
-                    job.phase = Phase::Running(host, Hold { running_on: devices, ..hold }, self.after_millis(millis));
-                    Some(millis.min(1_000))
+            JobPhase::Claiming(host, claim) => Some(self.poll_claim(job_id, job, host, claim)),
+            JobPhase::LoggingIn(host, hold) => {
+                match self.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner)) {
+                    Some(HoldAnswer::Held { devices, .. }) => {
+                        assert_eq!(self.hosts[host].occupied_gpus & devices, 0, "job {job_id} is double-booked");
+                        assert_eq!(devices.count_ones(), u32::from(hold.count));
+                        self.hosts[host].occupied_gpus |= devices;
+                        // Half of the jobs never show in a sample, so only the reservation protects them.
+                        self.hosts[host].gpus_sampled_as_busy |= devices * (job_id % 2);
+                        let millis = (self.workload.run_millis)(&mut self.rng);
+                        job.phase =
+                            JobPhase::Running(host, Hold { running_on: devices, ..hold }, self.after_millis(millis));
+                        Some(millis.min(1_000))
+                    }
+                    Some(HoldAnswer::Settling) | None => Some(100),
+                    Some(HoldAnswer::Unavailable | HoldAnswer::WrongDaemon) => {
+                        self.totals.late_holder_count += 1;
+                        None
+                    }
                 }
-                Some(HoldAnswer::Settling) | None => Some(100),
-                Some(HoldAnswer::Unavailable | HoldAnswer::WrongDaemon) => {
-                    self.totals.too_late += 1;
-                    None
-                }
-            },
-            Phase::Running(host, hold, ends_at) if now < ends_at => {
+            }
+            JobPhase::Running(host, hold, ends_at) if now < ends_at => {
                 self.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner));
                 Some(1_000)
             }
-            Phase::Running(host, hold, _) => {
-                self.hosts[host].occupied &= !hold.running_on;
-                self.hosts[host].visible &= !hold.running_on;
+            JobPhase::Running(host, hold, _) => {
+                self.hosts[host].occupied_gpus &= !hold.running_on;
+                self.hosts[host].gpus_sampled_as_busy &= !hold.running_on;
                 // One holder in ten is killed with its job.
                 if self.rng.below(10) != 0 {
                     self.with_daemon(host, |daemon| daemon.ledger.release(now, hold.request, 0));
@@ -242,26 +244,26 @@ impl Simulation {
 
     fn poll_claim(&mut self, job_id: u32, job: &mut Job, host: usize, claim: Claim) -> usize {
         let answer = self.claim(job_id, job.origin, id(host), claim);
-        match job.waiter.interpret(self.now, id(host), answer) {
+        match job.waiter.interpret_answer(self.now, id(host), answer) {
             None => 50,
-            Some(Verdict::Unreserved) => panic!("a current daemon answered Open"),
-            Some(Verdict::Granted(_)) => {
+            Some(ClaimOutcome::Unreserved) => panic!("a current daemon answered Open"),
+            Some(ClaimOutcome::Granted(_)) => {
                 for (other, cancellation) in job.waiter.cancel(false, |other| other != id(host)) {
                     self.claim(job_id, job.origin, other, cancellation);
                 }
                 let Claim { request, fitting, count, .. } = claim;
                 let hold =
                     Hold { host: id(host), request, acceptable_gpus: fitting, count, running_on: 0, age_seconds: 0 };
-                job.phase = Phase::LoggingIn(host, hold);
+                job.phase = JobPhase::LoggingIn(host, hold);
                 if self.rng.below(1_000) == 0 { 130_000 } else { self.rng.below(300) }
             }
-            Some(Verdict::Blocked(_)) if host + 1 < GPU_HOSTS => {
+            Some(ClaimOutcome::Blocked(_)) if host + 1 < GPU_HOST_COUNT => {
                 job.phase =
-                    Phase::Claiming(host + 1, job.waiter.build_claim(self.now, id(host + 1), self.workload.gpus));
+                    JobPhase::Claiming(host + 1, job.waiter.build_claim(self.now, id(host + 1), self.workload.gpus));
                 0
             }
-            Some(Verdict::Blocked(_)) => {
-                job.phase = Phase::Paused;
+            Some(ClaimOutcome::Blocked(_)) => {
+                job.phase = JobPhase::Paused;
                 job.waiter.end_round(self.now).unwrap().as_millis() as usize
             }
         }
@@ -273,20 +275,20 @@ impl Simulation {
     }
 
     /// Calls the daemon of `host`, if it is running, and carries out its output.
-    fn with_daemon<T>(&mut self, host: usize, call: impl FnOnce(&mut Endpoint) -> T) -> Option<T> {
+    fn with_daemon<T>(&mut self, host: usize, call: impl FnOnce(&mut ReservationEndpoint) -> T) -> Option<T> {
         let daemon = self.hosts[host].daemon.as_mut()?;
         let result = call(daemon);
-        let (messages, topics) = (daemon.flush(self.now, id(host)), daemon.take_events());
+        let (messages, topics) = (daemon.take_outgoing_messages(self.now, id(host)), daemon.take_events());
         for (to, message) in messages {
             self.send(host, to.as_u64() as usize, message);
         }
         for topic in topics {
             match topic {
-                Topic::Sample => {
+                SubscriptionTopic::Sample => {
                     self.schedule(30, Event::Sample(host));
                 }
-                Topic::Waiter(job_id) => {
-                    if let Some(job) = self.jobs.get_mut(&job_id).filter(|job| matches!(job.phase, Phase::Paused)) {
+                SubscriptionTopic::Waiter(job_id) => {
+                    if let Some(job) = self.jobs.get_mut(&job_id).filter(|job| matches!(job.phase, JobPhase::Paused)) {
                         job.deadline = self.now;
                         self.schedule(0, Event::Step(job_id));
                     }
@@ -297,8 +299,8 @@ impl Simulation {
     }
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
-        let is_connected = self.hosts[from].cut_off_until.max(self.hosts[to].cut_off_until) <= self.now;
-        if is_connected && self.rng.below(100) >= LOSS_PERCENT {
+        let is_connected = self.hosts[from].partitioned_until.max(self.hosts[to].partitioned_until) <= self.now;
+        if is_connected && self.rng.below(100) >= PACKET_LOSS_PERCENT {
             let millis = if self.rng.below(50) == 0 { self.rng.below(900) } else { 1 };
             self.schedule(millis, Event::Deliver { from, to, message });
         }
@@ -306,13 +308,13 @@ impl Simulation {
 }
 
 #[test]
-fn no_double_booking_or_starvation() {
+fn gpus_are_never_double_booked_and_no_job_starves() {
     // The jobs want about twice the GPUs that exist.
     let workload = Workload {
         jobs: 10_000,
-        concurrent: 30,
+        concurrent_jobs: 30,
         gpus: 0xff,
-        sizes: &[1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 8],
+        gpu_count_choices: &[1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 8],
         run_millis: |rng| if rng.below(500) == 0 { 60_000 } else { rng.below(2_000) },
         has_faults: true,
         // One lost grant can block a queue for two minutes.
@@ -323,7 +325,10 @@ fn no_double_booking_or_starvation() {
     for (size, submitted) in &totals.submitted {
         assert!(totals.completed[size] * 4 > submitted * 3, "size {size}: {totals:?}");
     }
-    assert!(totals.completed.values().sum::<u32>() > 9_000 && (1..50).contains(&totals.too_late), "{totals:?}");
+    assert!(
+        totals.completed.values().sum::<u32>() > 9_000 && (1..50).contains(&totals.late_holder_count),
+        "{totals:?}"
+    );
     assert!(totals.cancelled > 100 && totals.restarts > 20 && totals.partitions > 20, "{totals:?}");
 }
 
@@ -331,9 +336,9 @@ fn no_double_booking_or_starvation() {
 fn hour_long_jobs_do_not_starve_waiters() {
     let workload = Workload {
         jobs: 20,
-        concurrent: 7,
+        concurrent_jobs: 7,
         gpus: 0b11,
-        sizes: &[1, 1, 1, 2],
+        gpu_count_choices: &[1, 1, 1, 2],
         run_millis: |rng| HOUR_MILLIS - rng.below(HOUR_MILLIS / 4),
         has_faults: false,
         // Every job that was running at submission ends within an hour.

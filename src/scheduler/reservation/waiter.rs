@@ -1,31 +1,31 @@
 //! The client side of a reservation: which hosts to ask, what their answers mean and when to ask again.
 //!
 //! The caller works in rounds. It calls [`Waiter::build_claim`] for one host after another and repeats each claim until
-//! [`Waiter::interpret`] gives a verdict. If the round brings too little, [`Waiter::end_round`] says how to continue.
+//! [`Waiter::interpret_answer`] gives a verdict. If the round brings too little, [`Waiter::end_round`] says how to continue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::reservation::{AHEAD_MASK, RequestId, SETTLING};
+use crate::model::reservation::{RequestId, SETTLING_BIT, WAITERS_AHEAD_MASK};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Number of hosts at which a request queues.
-pub const QUEUES_MAX: usize = 16;
+pub const QUEUED_HOSTS_MAX: usize = 16;
 
 /// A host that is silent for this long is skipped until the next round.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The same for a request that needs several answers in one round, where one late answer wastes all the others.
-const JOINT_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const MULTI_HOST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time between rounds, and the shorter time used while a host is settling.
-const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const SETTLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a request that does not queue keeps trying: after a refusal (the user's previous job may just be releasing its
 /// GPU), after silence, and while a host is settling (a cold driver takes many seconds to answer).
-const REFUSED_TIMEOUT: Duration = Duration::from_millis(300);
-const SILENT_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_LIMIT_AFTER_REFUSAL: Duration = Duration::from_millis(300);
+const RETRY_LIMIT_WITHOUT_ANSWER: Duration = Duration::from_secs(3);
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long a request queues.
@@ -41,18 +41,18 @@ pub enum WaitLimit {
 
 /// The result of asking one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ClaimOutcome {
     /// These GPUs are reserved. The mask is empty for a request without GPUs.
     Granted(u32),
     /// An older daemon declined to reserve anything.
     Unreserved,
     /// The job must not start on this host now.
-    Blocked(Obstacle),
+    Blocked(BlockReason),
 }
 
 /// Why a host granted nothing, from the most to the least promising reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Obstacle {
+pub enum BlockReason {
     /// The host is sampling its GPUs or has just restarted.
     Settling,
     /// Too little is free, and this many requests are ahead.
@@ -74,7 +74,7 @@ pub struct Waiter {
     /// The claims that have not been cancelled.
     open_claims: BTreeMap<NodeId, Claim>,
     /// The obstacles met in this round.
-    obstacles: Vec<(Obstacle, NodeId)>,
+    block_reasons: Vec<(BlockReason, NodeId)>,
     /// The end of the last round in which no host was settling.
     settled_at: Timestamp,
     answer_timeout: Duration,
@@ -94,14 +94,14 @@ impl Waiter {
             settled_at: now,
             attempts,
             open_claims,
-            obstacles: Vec::new(),
+            block_reasons: Vec::new(),
             answer_timeout: ANSWER_TIMEOUT,
         }
     }
 
     /// Gives slow hosts more time to answer from now on.
-    pub fn wait_for_slow_hosts(&mut self) {
-        self.answer_timeout = JOINT_ANSWER_TIMEOUT;
+    pub fn extend_answer_timeout(&mut self) {
+        self.answer_timeout = MULTI_HOST_ANSWER_TIMEOUT;
     }
 
     /// Chooses the busy hosts to queue at. Hosts that already have the claim come first, so that positions survive
@@ -109,7 +109,7 @@ impl Waiter {
     #[must_use]
     pub fn shortlist(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
         ranked.sort_by_key(|host| !self.open_claims.contains_key(host));
-        ranked.truncate(QUEUES_MAX);
+        ranked.truncate(QUEUED_HOSTS_MAX);
         ranked
     }
 
@@ -124,19 +124,24 @@ impl Waiter {
     }
 
     /// Interprets the answer to the last claim; pass `None` for silence or an error. Returns `None` to have it repeated.
-    pub fn interpret(&mut self, now: Timestamp, host: NodeId, answer: Option<ClaimAnswer>) -> Option<Verdict> {
-        let obstacle = match answer {
+    pub fn interpret_answer(
+        &mut self,
+        now: Timestamp,
+        host: NodeId,
+        answer: Option<ClaimAnswer>,
+    ) -> Option<ClaimOutcome> {
+        let block_reason = match answer {
             Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.count) => {
-                return Some(Verdict::Granted(devices & !Claim::JOB_SLOT));
+                return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
-            Some(ClaimAnswer::Open) => return Some(Verdict::Unreserved),
-            Some(ClaimAnswer::NotNow(flags)) if flags & SETTLING != 0 => Obstacle::Settling,
-            Some(ClaimAnswer::NotNow(flags)) => Obstacle::Queued(flags & AHEAD_MASK),
+            Some(ClaimAnswer::Open) => return Some(ClaimOutcome::Unreserved),
+            Some(ClaimAnswer::NotNow(flags)) if flags & SETTLING_BIT != 0 => BlockReason::Settling,
+            Some(ClaimAnswer::NotNow(flags)) => BlockReason::Queued(flags & WAITERS_AHEAD_MASK),
             Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < self.answer_timeout => return None,
-            Some(ClaimAnswer::Given(_)) | None => Obstacle::Silent,
+            Some(ClaimAnswer::Given(_)) | None => BlockReason::Silent,
         };
-        self.obstacles.push((obstacle, host));
-        Some(Verdict::Blocked(obstacle))
+        self.block_reasons.push((block_reason, host));
+        Some(ClaimOutcome::Blocked(block_reason))
     }
 
     /// Returns the cancellations to send to the hosts that `is_selected` selects.
@@ -154,19 +159,19 @@ impl Waiter {
 
     /// The most promising host of this round.
     #[must_use]
-    pub fn most_promising_host(&self) -> Option<(Obstacle, NodeId)> {
-        self.obstacles.iter().copied().min()
+    pub fn most_promising_host(&self) -> Option<(BlockReason, NodeId)> {
+        self.block_reasons.iter().copied().min()
     }
 
     /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
     pub fn end_round(&mut self, now: Timestamp) -> Option<Duration> {
-        let is_settling = matches!(self.most_promising_host(), Some((Obstacle::Settling, _)));
-        let unqueued_limit = self.obstacles.drain(..).map(|(obstacle, _)| match obstacle {
-            Obstacle::Settling => SETTLING_TIMEOUT,
-            Obstacle::Queued(_) => REFUSED_TIMEOUT,
-            Obstacle::Silent => SILENT_TIMEOUT,
+        let is_settling = matches!(self.most_promising_host(), Some((BlockReason::Settling, _)));
+        let retry_limit_without_queue = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
+            BlockReason::Settling => SETTLING_TIMEOUT,
+            BlockReason::Queued(_) => RETRY_LIMIT_AFTER_REFUSAL,
+            BlockReason::Silent => RETRY_LIMIT_WITHOUT_ANSWER,
         });
-        let unqueued_limit = unqueued_limit.max().unwrap_or_default();
+        let retry_limit_without_queue = retry_limit_without_queue.max().unwrap_or_default();
         if !is_settling {
             self.settled_at = now;
         }
@@ -174,10 +179,10 @@ impl Waiter {
         let delay = if is_settling && now.since(self.settled_at) < SETTLING_TIMEOUT {
             SETTLING_POLL_INTERVAL
         } else {
-            ROUND_INTERVAL
+            CLAIM_RETRY_INTERVAL
         };
         let (limit, delay) = match self.wait_limit {
-            WaitLimit::None => (unqueued_limit, SETTLING_POLL_INTERVAL),
+            WaitLimit::None => (retry_limit_without_queue, SETTLING_POLL_INTERVAL),
             // A short wait must not fail where no wait would succeed.
             WaitLimit::For(limit) if is_settling => (limit.max(SETTLING_TIMEOUT), delay),
             WaitLimit::For(limit) => (limit, delay),
@@ -203,26 +208,29 @@ mod tests {
     }
 
     #[test]
-    fn silence_or_empty_grant_blocks_the_job() {
+    fn missing_answer_or_empty_grant_does_not_start_job() {
         for answer in [None, Some(ClaimAnswer::Given(0))] {
             let mut waiter = waiter(WaitLimit::None);
             waiter.build_claim(at_seconds(0), HOST, 1);
-            assert_eq!(waiter.interpret(at_seconds(0), HOST, answer), None);
-            assert_eq!(waiter.interpret(at_seconds(1), HOST, answer), Some(Verdict::Blocked(Obstacle::Silent)));
+            assert_eq!(waiter.interpret_answer(at_seconds(0), HOST, answer), None);
+            assert_eq!(
+                waiter.interpret_answer(at_seconds(1), HOST, answer),
+                Some(ClaimOutcome::Blocked(BlockReason::Silent))
+            );
         }
     }
 
     #[test]
-    fn non_queueing_request_retries_while_host_settles() {
-        for (flags, second, retries) in [(SETTLING, 10, true), (SETTLING, 20, false), (0, 1, false)] {
+    fn no_wait_request_retries_while_gpu_state_is_unknown() {
+        for (flags, second, retries) in [(SETTLING_BIT, 10, true), (SETTLING_BIT, 20, false), (0, 1, false)] {
             let mut waiter = waiter(WaitLimit::None);
-            waiter.interpret(at_seconds(second), HOST, Some(ClaimAnswer::NotNow(flags)));
+            waiter.interpret_answer(at_seconds(second), HOST, Some(ClaimAnswer::NotNow(flags)));
             assert_eq!(waiter.end_round(at_seconds(second)).is_some(), retries);
         }
     }
 
     #[test]
-    fn attempts_are_numbered() {
+    fn claim_gets_new_request_id_only_after_cancellation() {
         let mut waiter = waiter(WaitLimit::Forever);
         let first = waiter.build_claim(at_seconds(0), HOST, 1);
         assert_eq!(waiter.build_claim(at_seconds(1), HOST, 1), first);
@@ -231,10 +239,10 @@ mod tests {
     }
 
     #[test]
-    fn stays_queued_when_the_ranking_changes() {
+    fn request_stays_queued_when_host_ranking_changes() {
         let mut waiter = waiter(WaitLimit::Forever);
         waiter.build_claim(at_seconds(0), HOST, 1);
         let shortlist = waiter.shortlist((0..100).map(NodeId::from_u64).collect());
-        assert!(shortlist.contains(&HOST) && shortlist.len() == QUEUES_MAX);
+        assert!(shortlist.contains(&HOST) && shortlist.len() == QUEUED_HOSTS_MAX);
     }
 }

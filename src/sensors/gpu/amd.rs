@@ -2,48 +2,53 @@
 
 use std::path::{Path, PathBuf};
 
-use super::idle::{Activity, Graphics};
-use super::{FreeRule, entries, is_asleep, kfd, mark_asleep, read_number, read_text};
-use crate::facts::{Gpu, GpuUnusable, GpuVendor};
+use super::idle::{GpuActivity, GraphicsUsage};
+use super::{FreeGpuThresholds, entries, is_runtime_suspended, kfd, mark_suspended, read_number, read_text};
+use crate::facts::{Gpu, GpuUnusableReason, GpuVendor};
 use crate::sensors::machine::{LocalMachine, read};
 
 const PCI_VENDOR: u64 = 0x1002;
 
 /// Without a process list, this much utilisation is taken for a job.
-const BUSY_PERCENT: u8 = 10;
+const BUSY_UTILIZATION_PERCENT: u8 = 10;
 
-pub(super) fn is_card(card: &Path) -> bool {
+pub(super) fn is_amd_card(card: &Path) -> bool {
     read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && card.join("device/mem_info_vram_total").exists()
 }
 
 pub(super) fn is_discrete(card: &Path) -> bool {
-    is_card(card) && !is_integrated(&card.join("device"))
+    is_amd_card(card) && !is_integrated(&card.join("device"))
 }
 
 /// sysfs has no APU flag, and the firmware sets the size of an APU's "VRAM". But the driver reports a memory vendor,
 /// memory load, PCIe counters, a product name or a fan only for cards.
 fn is_integrated(device: &Path) -> bool {
-    let is_board = ["mem_busy_percent", "pcie_bw"].iter().any(|file| device.join(file).exists())
+    let has_discrete_gpu_files = ["mem_busy_percent", "pcie_bw"].iter().any(|file| device.join(file).exists())
         || read_text(&device.join("mem_info_vram_vendor")).is_some_and(|vendor| vendor != "unknown")
         || read_text(&device.join("product_name")).is_some()
         || entries(&device.join("hwmon")).any(|hwmon| hwmon.join("pwm1").exists());
-    !is_board && device.join("mem_info_gtt_total").exists()
+    !has_discrete_gpu_files && device.join("mem_info_gtt_total").exists()
 }
 
 /// The AMD GPUs among `cards`, each at the position of its ROCm device number.
-pub(super) fn read_all(machine: &LocalMachine, cards: &[PathBuf], rule: FreeRule, use_integrated: bool) -> Vec<Gpu> {
-    let cards: Vec<&Path> = cards.iter().map(PathBuf::as_path).filter(|card| is_card(card)).collect();
+pub(super) fn read_all(
+    machine: &LocalMachine,
+    cards: &[PathBuf],
+    rule: FreeGpuThresholds,
+    use_integrated: bool,
+) -> Vec<Gpu> {
+    let cards: Vec<&Path> = cards.iter().map(PathBuf::as_path).filter(|card| is_amd_card(card)).collect();
     let nodes = kfd::nodes(machine);
     let node_cards: Vec<Option<&Path>> = nodes.iter().map(|node| node.card(&cards)).collect();
-    let read_gpu = |card: &Path, node: Option<&kfd::Node>| {
+    let read_gpu = |card: &Path, node: Option<&kfd::KfdTopologyNode>| {
         let gpu = gpu_with_model(model(machine, &card.join("device")));
         if !use_integrated && !is_discrete(card) {
-            gpu.into_unusable(GpuUnusable::Integrated)
+            gpu.into_unusable(GpuUnusableReason::Integrated)
         } else if node.is_none() && !nodes.is_empty() {
-            gpu.into_unusable(GpuUnusable::ComputeDisabled)
+            gpu.into_unusable(GpuUnusableReason::ComputeDisabled)
         } else {
             let partitions = node_cards.iter().filter(|other| **other == Some(card)).count().max(1);
-            measure(machine, card, node, partitions as u64, gpu, rule)
+            read_gpu_usage(machine, card, node, partitions as u64, gpu, rule)
         }
     };
     let mut list = Vec::new();
@@ -54,7 +59,7 @@ pub(super) fn read_all(machine: &LocalMachine, cards: &[PathBuf], rule: FreeRule
         });
     }
     list.extend(cards.iter().filter(|card| !node_cards.contains(&Some(**card))).map(|card| read_gpu(card, None)));
-    while list.last().is_some_and(|gpu| gpu.unusable == Some(GpuUnusable::Integrated)) {
+    while list.last().is_some_and(|gpu| gpu.unusable == Some(GpuUnusableReason::Integrated)) {
         list.pop();
     }
     list
@@ -64,32 +69,32 @@ fn gpu_with_model(model: String) -> Gpu {
     Gpu { model, vendor: GpuVendor::Amd, ..Gpu::default() }
 }
 
-fn measure(
+fn read_gpu_usage(
     machine: &LocalMachine,
     card: &Path,
-    node: Option<&kfd::Node>,
+    node: Option<&kfd::KfdTopologyNode>,
     partitions: u64,
     mut gpu: Gpu,
-    rule: FreeRule,
+    rule: FreeGpuThresholds,
 ) -> Gpu {
     let device = card.join("device");
     // An APU also computes in system memory (GTT).
-    let pools: &[&str] = if is_integrated(&device) { &["vram", "gtt"] } else { &["vram"] };
+    let memory_pools: &[&str] = if is_integrated(&device) { &["vram", "gtt"] } else { &["vram"] };
     let read_memory = |field: &str| {
-        pools.iter().try_fold(0_u64, |sum, pool| {
+        memory_pools.iter().try_fold(0_u64, |sum, pool| {
             sum.checked_add(read_number(&device.join(format!("mem_info_{pool}_{field}")))? / partitions)
         })
     };
     // Reading the size does not wake the card.
     gpu.memory_total_bytes = read_memory("total");
-    if is_asleep(&device) {
-        return mark_asleep(gpu);
+    if is_runtime_suspended(&device) {
+        return mark_suspended(gpu);
     }
     let has_display =
         entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
-    let activity = Activity {
-        compute: node.and_then(|node| node.processes(machine)),
-        graphics: if has_display { Graphics::Desktop } else { Graphics::Unlisted },
+    let activity = GpuActivity {
+        compute_pids: node.and_then(|node| node.processes(machine)),
+        graphics: if has_display { GraphicsUsage::Desktop } else { GraphicsUsage::Unlisted },
         used_bytes: read_memory("used"),
         is_exclusive: false,
     };
@@ -98,8 +103,10 @@ fn measure(
     gpu.utilization_percent = read_number(&device.join("gpu_busy_percent")).and_then(|busy| u8::try_from(busy).ok());
     gpu.temperature_celsius = entries(&device.join("hwmon"))
         .find_map(|hwmon| u8::try_from(read_number(&hwmon.join("temp1_input"))? / 1_000).ok());
-    let mut gpu = rule.apply(machine, gpu, &activity);
-    if activity.compute.is_none() && gpu.utilization_percent.is_some_and(|percent| percent >= BUSY_PERCENT) {
+    let mut gpu = rule.fill_users_and_free_state(machine, gpu, &activity);
+    if activity.compute_pids.is_none()
+        && gpu.utilization_percent.is_some_and(|percent| percent >= BUSY_UTILIZATION_PERCENT)
+    {
         gpu.free = Some(false);
     }
     gpu
@@ -116,7 +123,7 @@ fn model(machine: &LocalMachine, device: &Path) -> String {
             && u8::from_str_radix(columns.next()?, 16) == u8::from_str_radix(&revision, 16);
         is_match.then(|| columns.next()).flatten().map(str::to_owned)
     };
-    let from_table = || read(&machine.share.join("libdrm/amdgpu.ids"))?.lines().find_map(matching_name);
-    let full_name = read_text(&device.join("product_name")).or_else(from_table);
+    let name_from_libdrm = || read(&machine.share.join("libdrm/amdgpu.ids"))?.lines().find_map(matching_name);
+    let full_name = read_text(&device.join("product_name")).or_else(name_from_libdrm);
     full_name.map_or_else(|| format!("AMD {device_id}"), |full_name| full_name.trim_start_matches("AMD ").to_owned())
 }

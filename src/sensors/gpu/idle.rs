@@ -9,27 +9,27 @@ use crate::os::process::processes::user_name;
 use crate::sensors::machine::LocalMachine;
 
 /// Graphics processes that hold more than this are an application, not just a desktop.
-pub(super) const DESKTOP_BYTES_MAX: u64 = 2 << 30;
+pub(super) const DESKTOP_VRAM_BYTES_MAX: u64 = 2 << 30;
 
 /// What a desktop is assumed to hold if the driver does not attribute memory to processes.
-const DESKTOP_BYTES_ASSUMED: u64 = 1 << 30;
+const ASSUMED_DESKTOP_VRAM_BYTES: u64 = 1 << 30;
 
 /// Scrolling and video playback stay below this utilisation; a renderer or a game does not.
-const RENDERING_PERCENT: u8 = 50;
+const RENDERING_UTILIZATION_MIN: u8 = 50;
 
 /// With less memory in use nothing renders, and a high utilisation is a stale sample of a job that just ended.
 const RENDERING_BYTES_MIN: u64 = 128 << 20;
 
 /// The limits up to which a GPU counts as free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FreeRule {
+pub struct FreeGpuThresholds {
     /// The share of memory in use, apart from a desktop's.
     pub memory_percent: u8,
     /// The number of compute processes.
     pub processes: u32,
 }
 
-impl Default for FreeRule {
+impl Default for FreeGpuThresholds {
     fn default() -> Self {
         Self { memory_percent: 10, processes: 0 }
     }
@@ -37,10 +37,10 @@ impl Default for FreeRule {
 
 /// What a driver reports about the use of one GPU.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Activity {
+pub(super) struct GpuActivity {
     /// The ids of its compute processes, without those of a desktop.
-    pub compute: Option<Vec<u32>>,
-    pub graphics: Graphics,
+    pub compute_pids: Option<Vec<u32>>,
+    pub graphics: GraphicsUsage,
     /// Allocated memory, without what the driver keeps for itself.
     pub used_bytes: Option<u64>,
     /// Whether the compute mode allows only one process.
@@ -49,7 +49,7 @@ pub(super) struct Activity {
 
 /// What is known about graphics processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Graphics {
+pub(super) enum GraphicsUsage {
     /// There are none.
     Absent,
     /// They hold this many bytes.
@@ -61,10 +61,10 @@ pub(super) enum Graphics {
     Unlisted,
 }
 
-impl FreeRule {
+impl FreeGpuThresholds {
     /// Completes `gpu` with its users and whether it is free.
-    pub(super) fn apply(self, machine: &LocalMachine, mut gpu: Gpu, activity: &Activity) -> Gpu {
-        if let Some(pids) = &activity.compute {
+    pub(super) fn fill_users_and_free_state(self, machine: &LocalMachine, mut gpu: Gpu, activity: &GpuActivity) -> Gpu {
+        if let Some(pids) = &activity.compute_pids {
             let owner = |pid: &u32| fs::metadata(machine.proc.join(pid.to_string())).ok().map(|process| process.uid());
             let owners: BTreeSet<u32> = pids.iter().filter_map(owner).collect();
             // In a container the driver lists the host's process ids, whose owners cannot be looked up.
@@ -77,13 +77,13 @@ impl FreeRule {
         gpu
     }
 
-    fn is_free(self, gpu: &Gpu, activity: &Activity) -> Option<bool> {
-        let has_compute_jobs = activity.compute.as_ref().map(|pids| pids.len() > self.processes as usize);
+    fn is_free(self, gpu: &Gpu, activity: &GpuActivity) -> Option<bool> {
+        let has_compute_jobs = activity.compute_pids.as_ref().map(|pids| pids.len() > self.processes as usize);
         // Utilisation caused by a tolerated compute process does not count.
-        let is_rendering = activity.graphics != Graphics::Absent
-            && activity.compute.as_ref().is_none_or(Vec::is_empty)
+        let is_rendering = activity.graphics != GraphicsUsage::Absent
+            && activity.compute_pids.as_ref().is_none_or(Vec::is_empty)
             && activity.used_bytes.is_none_or(|used| used >= RENDERING_BYTES_MIN)
-            && gpu.utilization_percent.is_some_and(|percent| percent >= RENDERING_PERCENT);
+            && gpu.utilization_percent.is_some_and(|percent| percent >= RENDERING_UTILIZATION_MIN);
         if gpu.closed || is_rendering || has_compute_jobs == Some(true) {
             return Some(false);
         }
@@ -92,9 +92,9 @@ impl FreeRule {
         }
         let (total, used) = gpu.memory_total_bytes.zip(activity.used_bytes)?;
         let desktop_bytes = match activity.graphics {
-            Graphics::Absent | Graphics::Unlisted => 0,
-            Graphics::Holding(bytes) => bytes.min(DESKTOP_BYTES_MAX).min(total / 2),
-            Graphics::Desktop => DESKTOP_BYTES_ASSUMED.min(total / 4),
+            GraphicsUsage::Absent | GraphicsUsage::Unlisted => 0,
+            GraphicsUsage::Holding(bytes) => bytes.min(DESKTOP_VRAM_BYTES_MAX).min(total / 2),
+            GraphicsUsage::Desktop => ASSUMED_DESKTOP_VRAM_BYTES.min(total / 4),
         };
         Some(used.saturating_sub(desktop_bytes) <= total / 100 * u64::from(self.memory_percent))
     }

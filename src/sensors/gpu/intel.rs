@@ -4,33 +4,33 @@
 
 use std::path::Path;
 
-use super::idle::Activity;
-use super::{FreeRule, is_asleep, mark_asleep, read_number, read_text};
+use super::idle::GpuActivity;
+use super::{FreeGpuThresholds, is_runtime_suspended, mark_suspended, read_number, read_text};
 use crate::facts::{Gpu, GpuVendor};
 use crate::sensors::machine::LocalMachine;
 
 const PCI_VENDOR: u64 = 0x8086;
 
 fn total_memory(card: &Path) -> Option<u64> {
-    let xe = read_number(&card.join("device/tile0/physical_vram_size_bytes"));
-    xe.or_else(|| read_number(&card.join("lmem_total_bytes"))).filter(|bytes| *bytes > 0)
+    let xe_driver_vram_bytes = read_number(&card.join("device/tile0/physical_vram_size_bytes"));
+    xe_driver_vram_bytes.or_else(|| read_number(&card.join("lmem_total_bytes"))).filter(|bytes| *bytes > 0)
 }
 
-pub(super) fn is_card(card: &Path) -> bool {
+pub(super) fn is_intel_card(card: &Path) -> bool {
     read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && total_memory(card).is_some()
 }
 
-pub(super) fn read_card(machine: &LocalMachine, card: &Path, rule: FreeRule) -> Option<Gpu> {
-    if !is_card(card) {
+pub(super) fn read_card(machine: &LocalMachine, card: &Path, rule: FreeGpuThresholds) -> Option<Gpu> {
+    if !is_intel_card(card) {
         return None;
     }
     let (device, total) = (card.join("device"), total_memory(card)?);
     let model = format!("Intel {}", read_text(&device.join("device")).unwrap_or_default().trim_start_matches("0x"));
     let gpu = Gpu { model, vendor: GpuVendor::Intel, memory_total_bytes: Some(total), ..Gpu::default() };
-    if is_asleep(&device) {
-        return Some(mark_asleep(gpu));
+    if is_runtime_suspended(&device) {
+        return Some(mark_suspended(gpu));
     }
     let free = read_number(&card.join("lmem_avail_bytes"));
-    let activity = Activity { used_bytes: free.map(|free| total.saturating_sub(free)), ..Activity::default() };
-    Some(rule.apply(machine, Gpu { memory_free_bytes: free, ..gpu }, &activity))
+    let activity = GpuActivity { used_bytes: free.map(|free| total.saturating_sub(free)), ..GpuActivity::default() };
+    Some(rule.fill_users_and_free_state(machine, Gpu { memory_free_bytes: free, ..gpu }, &activity))
 }

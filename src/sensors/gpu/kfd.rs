@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use super::{entries, numbered_entries, read_number, read_value};
+use super::{entries, numbered_entries, read_number, read_value_for_key};
 use crate::sensors::machine::LocalMachine;
 
 const KFD_DIR: &str = "class/kfd/kfd";
 
 /// One ROCm device: a card or a partition of one.
 #[derive(Clone, Debug)]
-pub(super) struct Node {
+pub(super) struct KfdTopologyNode {
     gpu_id: u64,
     render_minor: Option<u64>,
     /// The PCI address without the function, which partitions use for their own number.
@@ -17,15 +17,15 @@ pub(super) struct Node {
 }
 
 /// The GPU nodes in ROCm's order. Empty if the kernel has no KFD.
-pub(super) fn nodes(machine: &LocalMachine) -> Vec<Node> {
+pub(super) fn nodes(machine: &LocalMachine) -> Vec<KfdTopologyNode> {
     let read_node = |path: &Path| {
         // CPU nodes have id 0.
         let gpu_id = read_number(&path.join("gpu_id")).filter(|id| *id != 0)?;
-        let property = |key: &str| read_value(&path.join("properties"), key)?.parse::<u64>().ok();
+        let property = |key: &str| read_value_for_key(&path.join("properties"), key)?.parse::<u64>().ok();
         let domain = property("domain ").unwrap_or(0);
         let pci_device =
             property("location_id ").map(|id| format!("{domain:04x}:{:02x}:{:02x}.", id >> 8, (id & 0xff) >> 3));
-        Some(Node { gpu_id, render_minor: property("drm_render_minor "), pci_device })
+        Some(KfdTopologyNode { gpu_id, render_minor: property("drm_render_minor "), pci_device })
     };
     numbered_entries(&machine.sys.join(KFD_DIR).join("topology/nodes"), "")
         .iter()
@@ -33,14 +33,14 @@ pub(super) fn nodes(machine: &LocalMachine) -> Vec<Node> {
         .collect()
 }
 
-impl Node {
+impl KfdTopologyNode {
     /// The DRM card that this node belongs to.
     pub fn card<'a>(&self, cards: &[&'a Path]) -> Option<&'a Path> {
         let has_render_node = |card: &&Path| {
             self.render_minor.is_some_and(|minor| card.join(format!("device/drm/renderD{minor}")).exists())
         };
         let has_address = |card: &&Path| {
-            let address = read_value(&card.join("device/uevent"), "PCI_SLOT_NAME=").unwrap_or_default();
+            let address = read_value_for_key(&card.join("device/uevent"), "PCI_SLOT_NAME=").unwrap_or_default();
             self.pci_device.as_ref().is_some_and(|device| address.starts_with(device))
         };
         cards.iter().copied().find(has_render_node).or_else(|| cards.iter().copied().find(has_address))

@@ -3,26 +3,26 @@
 //! The driver reports no size or MIG instances for a suspended or failed card, and may drop a failed card from its
 //! list. Without this memory the later cards would move to other slots while they are reserved.
 
-use super::{mark_asleep, nvidia};
-use crate::facts::{Gpu, GpuUnusable, GpuVendor, Gpus};
+use super::{mark_suspended, nvidia};
+use crate::facts::{Gpu, GpuUnusableReason, GpuVendor, Gpus};
 use crate::sensors::machine::LocalMachine;
 
 /// The slots of one physical card. Never empty.
-type CardSlots = Vec<Gpu>;
+type GpusOnCard = Vec<Gpu>;
 
 /// The cards of the previous reading.
 #[derive(Debug, Default)]
 pub struct KnownCards {
-    cards: Vec<CardSlots>,
+    cards: Vec<GpusOnCard>,
     /// The number of cards bound to the driver. A change is a reconfiguration, not a failure.
-    bound_count: usize,
+    driver_bound_card_count: usize,
 }
 
 impl KnownCards {
     /// Completes a reading with what is known about the cards that could not be queried.
-    pub fn fill_in(&mut self, machine: &LocalMachine, reading: Gpus) -> Gpus {
-        let bound_count = nvidia::bound_devices(machine).len();
-        if std::mem::replace(&mut self.bound_count, bound_count) != bound_count {
+    pub fn complete_from_previous_reading(&mut self, machine: &LocalMachine, reading: Gpus) -> Gpus {
+        let driver_bound_card_count = nvidia::devices_bound_to_driver(machine).len();
+        if std::mem::replace(&mut self.driver_bound_card_count, driver_bound_card_count) != driver_bound_card_count {
             self.cards.clear();
         }
         if reading.trouble.is_some() { reading } else { Gpus { trouble: None, list: self.merge(reading.list) } }
@@ -33,11 +33,12 @@ impl KnownCards {
             list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
         let current: Vec<&[Gpu]> = nvidia_gpus.chunk_by(|a, b| a.mig && a.driver_index == b.driver_index).collect();
         let is_same = |a: &[Gpu], b: &[Gpu]| a[0].card_uuid.is_some() && a[0].card_uuid == b[0].card_uuid;
-        let is_accounted_for = |card: &&[Gpu]| has_failed(card) || self.cards.iter().any(|known| is_same(known, card));
+        let is_known_or_failed =
+            |card: &&[Gpu]| has_failed(card) || self.cards.iter().any(|known| is_same(known, card));
         self.cards = if current.len() == self.cards.len() {
             self.cards.iter().zip(current).map(|(known, card)| merge_card(known, Some(card))).collect()
-        } else if current.len() < self.cards.len() && current.iter().all(is_accounted_for) {
-            let find = |known: &CardSlots| current.iter().copied().find(|card| is_same(known, card));
+        } else if current.len() < self.cards.len() && current.iter().all(is_known_or_failed) {
+            let find = |known: &GpusOnCard| current.iter().copied().find(|card| is_same(known, card));
             self.cards.iter().map(|known| merge_card(known, find(known))).collect()
         } else {
             current.into_iter().map(<[Gpu]>::to_vec).collect()
@@ -47,10 +48,10 @@ impl KnownCards {
 }
 
 fn has_failed(card: &[Gpu]) -> bool {
-    card[0].unusable == Some(GpuUnusable::Failed)
+    card[0].unusable == Some(GpuUnusableReason::Failed)
 }
 
-fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> CardSlots {
+fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
     let identity = |gpu: &Gpu| Gpu {
         model: gpu.model.clone(),
         memory_total_bytes: gpu.memory_total_bytes,
@@ -63,11 +64,11 @@ fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> CardSlots {
         ..Gpu::default()
     };
     // Suspending a card neither repairs nor enables it.
-    let suspended = |gpu: &Gpu| gpu.unusable.into_iter().fold(mark_asleep(identity(gpu)), Gpu::into_unusable);
+    let suspended = |gpu: &Gpu| gpu.unusable.into_iter().fold(mark_suspended(identity(gpu)), Gpu::into_unusable);
     match current {
         Some(card) if card[0].asleep => known.iter().map(suspended).collect(),
         Some(card) if !has_failed(card) => card.to_vec(),
-        Some(_) | None => known.iter().map(|gpu| identity(gpu).into_unusable(GpuUnusable::Failed)).collect(),
+        Some(_) | None => known.iter().map(|gpu| identity(gpu).into_unusable(GpuUnusableReason::Failed)).collect(),
     }
 }
 
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_survive_a_failure() {
+    fn failed_card_keeps_its_entries_in_gpu_list() {
         let instance = Gpu { mig: true, ..card(0, "a") };
         let healthy = vec![instance.clone(), instance, card(1, "b")];
         let mut known = KnownCards::default();
@@ -104,10 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn suspended_card_keeps_its_size() {
+    fn suspended_card_keeps_its_memory_size() {
         let mut known = KnownCards::default();
         known.merge(vec![card(0, "a")]);
-        let list = known.merge(vec![mark_asleep(Gpu::default())]);
+        let list = known.merge(vec![mark_suspended(Gpu::default())]);
         assert_eq!((list[0].asleep, list[0].state(), list[0].memory_total_bytes), (true, Free, Some(40 << 30)));
     }
 }

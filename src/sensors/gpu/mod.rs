@@ -20,25 +20,26 @@ use std::path::{Path, PathBuf};
 use super::machine::{LocalMachine, read};
 use crate::facts::{Gpu, Gpus};
 use crate::model::reservation::GpuProcess;
-pub use idle::FreeRule;
+pub use idle::FreeGpuThresholds;
 pub use known_cards::KnownCards;
 
 /// Whether the machine has a GPU other than integrated graphics. Wakes no card.
 #[must_use]
 pub fn has_discrete_gpu(machine: &LocalMachine) -> bool {
-    nvidia::is_loaded(machine) || drm_cards(machine).iter().any(|card| amd::is_discrete(card) || intel::is_card(card))
+    nvidia::is_driver_loaded(machine)
+        || drm_cards(machine).iter().any(|card| amd::is_discrete(card) || intel::is_intel_card(card))
 }
 
 /// Like [`has_discrete_gpu`], but including integrated graphics, which `[sense] gpu_integrated` can enable.
 #[must_use]
 pub fn has_any_gpu(machine: &LocalMachine) -> bool {
-    has_discrete_gpu(machine) || drm_cards(machine).iter().any(|card| amd::is_card(card))
+    has_discrete_gpu(machine) || drm_cards(machine).iter().any(|card| amd::is_amd_card(card))
 }
 
 /// The number of NVIDIA cards on the PCI bus. Wakes no card.
 #[must_use]
 pub fn nvidia_card_count(machine: &LocalMachine) -> usize {
-    nvidia::bound_devices(machine).len()
+    nvidia::devices_bound_to_driver(machine).len()
 }
 
 /// Takes readings, and keeps NVIDIA's library initialised between them.
@@ -49,7 +50,7 @@ pub struct GpuReader {
 
 impl GpuReader {
     /// All GPUs, grouped by vendor and in each vendor's device order.
-    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeRule, use_integrated: bool) -> Gpus {
+    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeGpuThresholds, use_integrated: bool) -> Gpus {
         let cards = drm_cards(machine);
         let mut gpus = self.nvidia.read_all(machine, rule);
         gpus.list.extend(amd::read_all(machine, &cards, rule, use_integrated));
@@ -96,14 +97,14 @@ fn read_number(path: &Path) -> Option<u64> {
 }
 
 /// The rest of the first line of a file that starts with `key`.
-fn read_value(path: &Path, key: &str) -> Option<String> {
+fn read_value_for_key(path: &Path, key: &str) -> Option<String> {
     read(path)?.lines().find_map(|line| line.strip_prefix(key)).map(|value| value.trim().to_owned())
 }
 
-fn is_asleep(device: &Path) -> bool {
+fn is_runtime_suspended(device: &Path) -> bool {
     read_text(&device.join("power/runtime_status")).as_deref() == Some("suspended")
 }
 
-fn mark_asleep(gpu: Gpu) -> Gpu {
+fn mark_suspended(gpu: Gpu) -> Gpu {
     Gpu { asleep: true, free: Some(true), ..gpu }
 }

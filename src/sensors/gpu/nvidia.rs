@@ -8,8 +8,11 @@ use nvml_wrapper::Nvml;
 use nvml_wrapper::error::NvmlError;
 
 use super::processes::MPS_NAME;
-use super::{FreeRule, entries, is_asleep, mark_asleep, nvml, read_number, read_text, read_value, smi};
-use crate::facts::{DriverFault, Gpu, GpuUnusable, Gpus};
+use super::{
+    FreeGpuThresholds, entries, is_runtime_suspended, mark_suspended, nvml, read_number, read_text, read_value_for_key,
+    smi,
+};
+use crate::facts::{DriverFault, Gpu, GpuUnusableReason, Gpus};
 use crate::sensors::machine::{LocalMachine, read};
 use crate::sensors::procfs::Memory;
 
@@ -22,7 +25,7 @@ const UNKNOWN_MODEL: &str = "GPU";
 const MPS_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Whether the driver is loaded. This check does not load it.
-pub(super) fn is_loaded(machine: &LocalMachine) -> bool {
+pub(super) fn is_driver_loaded(machine: &LocalMachine) -> bool {
     machine.proc.join("driver/nvidia/version").exists() || is_wsl(machine)
 }
 
@@ -30,7 +33,7 @@ pub(super) fn is_loaded(machine: &LocalMachine) -> bool {
 pub(super) fn is_wsl(machine: &LocalMachine) -> bool {
     let search_path = env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
     let mut dirs = env::split_paths(&search_path).chain([machine.wsl_lib.clone()]);
-    machine.dev.join("dxg").exists() && dirs.any(|dir| dir.join(nvml::LIBRARY).exists())
+    machine.dev.join("dxg").exists() && dirs.any(|dir| dir.join(nvml::NVML_LIBRARY_NAME).exists())
 }
 
 /// What is kept between readings.
@@ -43,14 +46,14 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeRule) -> Gpus {
+    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeGpuThresholds) -> Gpus {
         // Every early return closes the library.
         let library = self.library.take();
-        if !is_loaded(machine) {
+        if !is_driver_loaded(machine) {
             return Gpus::default();
         }
         let cards: Vec<Gpu> = (0..=u8::MAX)
-            .zip(bound_devices(machine))
+            .zip(devices_bound_to_driver(machine))
             .map(|(index, device)| read_without_nvml(machine, index, &device))
             .collect();
         // Initialising NVML can wake every card, so it is done only if one is awake and may be in use.
@@ -62,7 +65,7 @@ impl Driver {
             let list = nvml::read_all(&library, machine, &cards, rule)?;
             // An open library would keep an administrator from resetting the card or changing its MIG mode.
             let needs_administrator =
-                |gpu: &Gpu| matches!(gpu.unusable, Some(GpuUnusable::Failed | GpuUnusable::NoMigInstances));
+                |gpu: &Gpu| matches!(gpu.unusable, Some(GpuUnusableReason::Failed | GpuUnusableReason::NoMigInstances));
             self.library = (!list.iter().any(needs_administrator)).then_some((library, cards.len()));
             Ok(list)
         });
@@ -94,31 +97,31 @@ impl Driver {
 }
 
 /// The cards that NVIDIA's driver controls, in bus order. A card bound to vfio-pci or nouveau is not among them.
-pub(super) fn bound_devices(machine: &LocalMachine) -> Vec<PathBuf> {
+pub(super) fn devices_bound_to_driver(machine: &LocalMachine) -> Vec<PathBuf> {
     let is_bound = |device: &PathBuf| {
         read_number(&device.join("vendor")) == Some(PCI_VENDOR)
             && read_number(&device.join("class")).is_some_and(|class| class >> 16 == PCI_CLASS_DISPLAY)
-            && read_value(&device.join("uevent"), "DRIVER=")
-                .map_or_else(|| information_path(machine, device).exists(), |driver| driver == "nvidia")
+            && read_value_for_key(&device.join("uevent"), "DRIVER=")
+                .map_or_else(|| gpu_information_file(machine, device).exists(), |driver| driver == "nvidia")
     };
     let mut devices: Vec<PathBuf> = entries(&machine.sys.join("bus/pci/devices")).filter(is_bound).collect();
     devices.sort_unstable();
     devices
 }
 
-fn information_path(machine: &LocalMachine, device: &Path) -> PathBuf {
+fn gpu_information_file(machine: &LocalMachine, device: &Path) -> PathBuf {
     machine.proc.join("driver/nvidia/gpus").join(device.file_name().unwrap_or_default()).join("information")
 }
 
 /// What the kernel reports about a card without NVML.
 fn read_without_nvml(machine: &LocalMachine, index: u8, device: &Path) -> Gpu {
-    let name = read_value(&information_path(machine, device), "Model:");
+    let name = read_value_for_key(&gpu_information_file(machine, device), "Model:");
     let gpu = Gpu {
         model: model_name(name.as_deref().unwrap_or(UNKNOWN_MODEL)),
         driver_index: Some(index),
         ..Gpu::default()
     };
-    if is_asleep(device) { mark_asleep(gpu) } else { gpu }
+    if is_runtime_suspended(device) { mark_suspended(gpu) } else { gpu }
 }
 
 pub(super) fn model_name(name: &str) -> String {
@@ -128,7 +131,7 @@ pub(super) fn model_name(name: &str) -> String {
 /// The entry for a failed card, named after `card` if the kernel lists it.
 pub(super) fn failed_gpu(card: Option<&Gpu>) -> Gpu {
     let model = card.map_or(UNKNOWN_MODEL, |card| &card.model).to_owned();
-    Gpu { model, ..Gpu::default() }.into_unusable(GpuUnusable::Failed)
+    Gpu { model, ..Gpu::default() }.into_unusable(GpuUnusableReason::Failed)
 }
 
 /// Gives a GPU without memory of its own, such as a GB10, the machine's.

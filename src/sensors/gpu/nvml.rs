@@ -12,14 +12,14 @@ use nvml_wrapper::structs::device::FieldId;
 use nvml_wrapper::sys_exports::field_id::{NVML_FI_DEV_GET_GPU_RECOVERY_ACTION, NVML_FI_DEV_REMAPPED_FAILURE};
 use nvml_wrapper::{Device, Nvml};
 
-use super::idle::{Activity, Graphics};
+use super::idle::{GpuActivity, GraphicsUsage};
 use super::processes::{self, MPS_NAME, Process};
-use super::{FreeRule, nvidia, smi};
-use crate::facts::{Gpu, GpuUnusable};
+use super::{FreeGpuThresholds, nvidia, smi};
+use crate::facts::{Gpu, GpuUnusableReason};
 use crate::sensors::machine::{LocalMachine, read};
 
 /// The unversioned name exists only if the development package is installed.
-pub(super) const LIBRARY: &str = "libnvidia-ml.so.1";
+pub(super) const NVML_LIBRARY_NAME: &str = "libnvidia-ml.so.1";
 
 /// The recovery actions "reset", "reboot" and "drain and reset" (`nvmlDeviceGpuRecoveryAction_t`).
 const RESET_ACTIONS: [u64; 3] = [1, 2, 4];
@@ -28,7 +28,7 @@ const RESET_ACTIONS: [u64; 3] = [1, 2, 4];
 const PROCESS_NAME_MAX: usize = 4_096;
 
 pub(super) fn open() -> Result<Nvml, NvmlError> {
-    Nvml::builder().lib_path(OsStr::new(LIBRARY)).init()
+    Nvml::builder().lib_path(OsStr::new(NVML_LIBRARY_NAME)).init()
 }
 
 /// Whether an upgrade has replaced the loaded library. Only the new one shows the version mismatch that jobs get.
@@ -42,10 +42,10 @@ pub(super) fn read_all(
     nvml: &Nvml,
     machine: &LocalMachine,
     pci_cards: &[Gpu],
-    rule: FreeRule,
+    rule: FreeGpuThresholds,
 ) -> Result<Vec<Gpu>, NvmlError> {
     let can_list_processes = !nvml.sys_driver_version().is_ok_and(|version| has_broken_process_lists(&version));
-    let reader = Reader { machine, rule, can_list_processes, smi_processes: OnceCell::new() };
+    let reader = NvmlReader { machine, rule, can_list_processes, smi_processes: OnceCell::new() };
     let count = u8::try_from(nvml.device_count()?).unwrap_or(u8::MAX);
     let (mut list, mut hidden) = (Vec::new(), 0);
     for index in 0..count {
@@ -102,21 +102,21 @@ fn shared_slices(model: &str) -> Option<(u64, u64)> {
     (1..all).contains(&own).then_some((own, all))
 }
 
-struct Reader<'a> {
+struct NvmlReader<'a> {
     machine: &'a LocalMachine,
-    rule: FreeRule,
+    rule: FreeGpuThresholds,
     /// Whether NVML's process calls are safe to use.
     can_list_processes: bool,
-    smi_processes: OnceCell<Option<smi::Processes>>,
+    smi_processes: OnceCell<Option<smi::ComputeProcesses>>,
 }
 
-impl Reader<'_> {
+impl NvmlReader<'_> {
     /// The card itself, or its instances if it is in MIG mode.
     fn read_card(&self, device: &Device<'_>) -> Result<Vec<Gpu>, NvmlError> {
         let uuid = device.uuid().ok();
         if needs_repair(device) {
             let gpu = Gpu { model: nvidia::model_name(&device.name()?), card_uuid: uuid, ..Gpu::default() };
-            return Ok(vec![gpu.into_unusable(GpuUnusable::Failed)]);
+            return Ok(vec![gpu.into_unusable(GpuUnusableReason::Failed)]);
         }
         let is_mig = device.mig_mode().is_ok_and(|mode| mode.current == 1);
         let mut gpus = Vec::new();
@@ -133,7 +133,7 @@ impl Reader<'_> {
         } else if gpus.is_empty() {
             let memory_total_bytes = device.memory_info().ok().map(|memory| memory.total);
             let gpu = Gpu { model: nvidia::model_name(&device.name()?), memory_total_bytes, ..Gpu::default() };
-            gpus.push(gpu.into_unusable(GpuUnusable::NoMigInstances));
+            gpus.push(gpu.into_unusable(GpuUnusableReason::NoMigInstances));
         }
         let temperature_celsius =
             device.temperature(TemperatureSensor::Gpu).ok().and_then(|value| value.try_into().ok());
@@ -172,16 +172,16 @@ impl Reader<'_> {
             .map(|list| list.iter().map(|info| Process { is_graphics: true, ..to_process(info) }).collect());
         let graphics = match &graphics_processes {
             // The Windows desktop holds memory, but is not listed.
-            _ if nvidia::is_wsl(self.machine) => Graphics::Desktop,
+            _ if nvidia::is_wsl(self.machine) => GraphicsUsage::Desktop,
             Some(list) => processes::graphics(list),
-            None if device.is_display_active().unwrap_or(false) => Graphics::Desktop,
-            None => Graphics::Unlisted,
+            None if device.is_display_active().unwrap_or(false) => GraphicsUsage::Desktop,
+            None => GraphicsUsage::Unlisted,
         };
         let compute = self.compute_processes(device, mig, &graphics_processes.unwrap_or_default());
         let compute = compute.map(|list| processes::jobs(&list, is_exclusive, gpu.memory_total_bytes));
-        let activity = Activity { compute, graphics, used_bytes, is_exclusive };
-        let gpu = self.rule.apply(self.machine, gpu, &activity);
-        Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusable::ComputeDisabled) } else { gpu })
+        let activity = GpuActivity { compute_pids: compute, graphics, used_bytes, is_exclusive };
+        let gpu = self.rule.fill_users_and_free_state(self.machine, gpu, &activity);
+        Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
     }
 
     fn compute_processes(&self, device: &Device<'_>, mig: bool, graphics: &[Process]) -> Option<Vec<Process>> {
@@ -196,9 +196,9 @@ impl Reader<'_> {
                 Some(with_mps_clients(device, list.iter().map(describe).collect()))
             }
             // nvidia-smi attributes processes to cards, not to instances.
-            None | Some(Err(NvmlError::FunctionNotFound | NvmlError::FailedToLoadSymbol(_))) if !mig => {
-                Some(self.smi_processes.get_or_init(smi::Processes::read).as_ref()?.on_card(&device.uuid().ok()?))
-            }
+            None | Some(Err(NvmlError::FunctionNotFound | NvmlError::FailedToLoadSymbol(_))) if !mig => Some(
+                self.smi_processes.get_or_init(smi::ComputeProcesses::read).as_ref()?.on_card(&device.uuid().ok()?),
+            ),
             None | Some(Err(_)) => None,
         }
     }

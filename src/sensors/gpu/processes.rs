@@ -1,6 +1,6 @@
 //! Separates the jobs on an NVIDIA GPU from the desktop and from an idle MPS server.
 
-use super::idle::{DESKTOP_BYTES_MAX, Graphics};
+use super::idle::{DESKTOP_VRAM_BYTES_MAX, GraphicsUsage};
 
 /// The start of the names of the MPS server and its control daemon. The kernel cuts command names to this length.
 pub(super) const MPS_NAME: &str = "nvidia-cuda-mps";
@@ -43,17 +43,17 @@ fn total_bytes<'a>(mut processes: impl Iterator<Item = &'a Process>) -> Option<u
 }
 
 /// What the graphics processes among `processes` hold.
-pub(super) fn graphics(processes: &[Process]) -> Graphics {
+pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
     let mut graphics = processes.iter().filter(|process| process.is_graphics).peekable();
     if graphics.peek().is_none() {
-        return Graphics::Absent;
+        return GraphicsUsage::Absent;
     }
-    total_bytes(graphics).map_or(Graphics::Desktop, Graphics::Holding)
+    total_bytes(graphics).map_or(GraphicsUsage::Desktop, GraphicsUsage::Holding)
 }
 
 /// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
 pub(super) fn jobs(processes: &[Process], is_exclusive: bool, memory_bytes: Option<u64>) -> Vec<u32> {
-    let limit = memory_bytes.map_or(DESKTOP_BYTES_MAX, |total| DESKTOP_BYTES_MAX.min(total / 2));
+    let limit = memory_bytes.map_or(DESKTOP_VRAM_BYTES_MAX, |total| DESKTOP_VRAM_BYTES_MAX.min(total / 2));
     // In exclusive mode, even a desktop's compute context keeps every job out.
     let is_desktop = !is_exclusive
         && total_bytes(processes.iter().filter(|process| process.may_be_desktop())).is_some_and(|bytes| bytes <= limit);

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::idle::{Activity, Graphics};
+use super::idle::{GpuActivity, GraphicsUsage};
 use super::processes::{self, Process};
-use super::{FreeRule, nvidia};
-use crate::facts::{Gpu, GpuUnusable};
+use super::{FreeGpuThresholds, nvidia};
+use crate::facts::{Gpu, GpuUnusableReason};
 use crate::sensors::machine::LocalMachine;
 
 /// The columns of a GPU query. Each of the last two is left out if the driver rejects it: they came with R450 and R570.
@@ -34,7 +34,7 @@ const CSV_FORMAT: &str = "--format=csv,noheader,nounits";
 const FAILED_CARD_PREFIX: &str = "Unable to ";
 
 /// Values that mean a failed card. Other values in brackets are merely unknown.
-const FAILED_VALUES: [&str; 3] = ["[GPU is lost]", "[GPU requires reset]", "[Unknown Error]"];
+const FAILED_CARD_VALUES: [&str; 3] = ["[GPU is lost]", "[GPU requires reset]", "[Unknown Error]"];
 
 /// Parts of the recovery actions that mean a failed card. "Drain and Reset" is one of them.
 const RESET_ACTIONS: [&str; 2] = ["Reset", "Reboot"];
@@ -43,14 +43,14 @@ const RESET_ACTIONS: [&str; 2] = ["Reset", "Reboot"];
 const WSL_PROGRAM: &str = "/usr/lib/wsl/lib/nvidia-smi";
 
 /// Reads every card. `pci_cards` is what the kernel lists.
-pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeRule) -> Vec<Gpu> {
+pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeGpuThresholds) -> Vec<Gpu> {
     let text = query(&[]);
-    let processes = Processes::read();
+    let processes = ComputeProcesses::read();
     let worn_out = remapping_failures();
     let parse = |line: &str| {
         let gpu = parse_row(machine, line, processes.as_ref(), rule)?;
         let is_worn_out = gpu.card_uuid.as_ref().is_some_and(|uuid| worn_out.contains(uuid));
-        Some(if is_worn_out { gpu.into_unusable(GpuUnusable::Failed) } else { gpu })
+        Some(if is_worn_out { gpu.into_unusable(GpuUnusableReason::Failed) } else { gpu })
     };
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
     let mut rows: BTreeMap<u8, Gpu> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
@@ -96,9 +96,9 @@ fn run(args: &[&str]) -> (Option<i32>, String) {
 
 /// The compute processes of all cards, as pairs of card UUID and process id.
 #[derive(Debug)]
-pub(super) struct Processes(Vec<(String, u32)>);
+pub(super) struct ComputeProcesses(Vec<(String, u32)>);
 
-impl Processes {
+impl ComputeProcesses {
     pub fn read() -> Option<Self> {
         let (code, text) = run(&["--query-compute-apps=gpu_uuid,pid", CSV_FORMAT]);
         let rows = text.lines().filter_map(|line| line.split_once(','));
@@ -146,7 +146,12 @@ fn parse_mib(mib: &str) -> Option<u64> {
     mib.parse::<u64>().ok()?.checked_mul(1 << 20)
 }
 
-fn parse_row(machine: &LocalMachine, line: &str, processes: Option<&Processes>, rule: FreeRule) -> Option<Gpu> {
+fn parse_row(
+    machine: &LocalMachine,
+    line: &str,
+    processes: Option<&ComputeProcesses>,
+    rule: FreeGpuThresholds,
+) -> Option<Gpu> {
     let columns: Vec<&str> = line.split(',').map(str::trim).collect();
     let (&[uuid, name, total, used, utilization, mode], optional) = columns.split_first_chunk()?;
     let [index, temperature, display, free, mig, recovery] =
@@ -161,13 +166,13 @@ fn parse_row(machine: &LocalMachine, line: &str, processes: Option<&Processes>, 
     };
     nvidia::set_memory(&mut gpu, parse_mib(total), parse_mib(used), parse_mib(free));
     if RESET_ACTIONS.iter().any(|action| recovery.contains(action))
-        || [name, total, used, utilization].iter().any(|value| FAILED_VALUES.contains(value))
+        || [name, total, used, utilization].iter().any(|value| FAILED_CARD_VALUES.contains(value))
     {
-        return Some(gpu.into_unusable(GpuUnusable::Failed));
+        return Some(gpu.into_unusable(GpuUnusableReason::Failed));
     }
     if mig == "Enabled" {
         // The CSV queries do not cover instances, so a card that has some stays in an unknown state.
-        return Some(if has_instances(uuid) { gpu } else { gpu.into_unusable(GpuUnusable::NoMigInstances) });
+        return Some(if has_mig_instances(uuid) { gpu } else { gpu.into_unusable(GpuUnusableReason::NoMigInstances) });
     }
     if ["[N/A]", "[Not Supported]"].contains(&total) {
         nvidia::use_system_memory(machine, &mut gpu);
@@ -175,17 +180,17 @@ fn parse_row(machine: &LocalMachine, line: &str, processes: Option<&Processes>, 
     let is_exclusive = mode.starts_with("Exclusive");
     let list = processes.map(|processes| processes.on_card(uuid));
     let graphics = match list.as_deref().map(processes::graphics) {
-        Some(held @ Graphics::Holding(_)) => held,
-        _ if display == "Disabled" && !nvidia::is_wsl(machine) => Graphics::Unlisted,
-        _ => Graphics::Desktop,
+        Some(held @ GraphicsUsage::Holding(_)) => held,
+        _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unlisted,
+        _ => GraphicsUsage::Desktop,
     };
     let compute = list.map(|list| processes::jobs(&list, is_exclusive, gpu.memory_total_bytes));
-    let activity = Activity { compute, graphics, used_bytes: parse_mib(used), is_exclusive };
-    let gpu = rule.apply(machine, gpu, &activity);
-    Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusable::ComputeDisabled) } else { gpu })
+    let activity = GpuActivity { compute_pids: compute, graphics, used_bytes: parse_mib(used), is_exclusive };
+    let gpu = rule.fill_users_and_free_state(machine, gpu, &activity);
+    Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
 }
 
-fn has_instances(uuid: &str) -> bool {
+fn has_mig_instances(uuid: &str) -> bool {
     let (_, listing) = run(&["-L"]);
     listing
         .lines()

@@ -1,14 +1,16 @@
 //! The client protocol: requests as the daemon decodes them, and replies as a command does.
 
-use peermon::cli::render::host_naming::{NameContext, host_entries};
+use peermon::cli::render::host_naming::{NameResolutionContext, host_entries};
 use peermon::cli::render::hostfile::{self, HostfileFormat};
-use peermon::cli::render::names::Naming;
+use peermon::cli::render::names::HostNamingMode;
 use peermon::cli::render::status::KeySetupCommands;
-use peermon::cli::render::{Style, csv, explain, fold, json, names, status, table};
-use peermon::cluster::session::Reject;
+use peermon::cli::render::{ColourStyle, csv, explain, fold, json, names, status, table};
+use peermon::cluster::session::RejectReason;
 use peermon::facts::FIELDS;
 use peermon::model::{Checkup, DaemonStatus, HostView};
-use peermon::scheduler::placement::{ClassicKey, Criteria, Policy, SlotRequest, SlotsPerHost, assign_slots, rank};
+use peermon::scheduler::placement::{
+    ClassicPolicySortKey, Policy, SelectionCriteria, SlotRequest, SlotsPerHost, assign_slots, rank,
+};
 use peermon::wire::client::{self, FRAME_HEADER_LEN, HostTable, Reply};
 use peermon::wire::limits::{REPLY_MAX, REQUEST_MAX};
 
@@ -91,21 +93,22 @@ fn check_frame(
 /// Every policy must rank or exclude every host, whatever its metrics.
 fn check_ranking(hosts: &[HostView]) {
     let policies = [
-        Policy::Balanced { delta: Policy::CPU_DELTA },
+        Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA },
         Policy::Cpu { delta: 0.0 },
-        Policy::Memory { delta_bytes: Policy::MEM_DELTA_BYTES },
+        Policy::Memory { delta_bytes: Policy::DEFAULT_MEM_DELTA_BYTES },
         Policy::Random,
-        Policy::Classic { key: ClassicKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB },
+        Policy::Classic { key: ClassicPolicySortKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB },
     ];
     for policy in policies {
-        let ranking = rank(hosts, &Criteria::any_host(policy), 1);
+        let ranking = rank(hosts, &SelectionCriteria::any_host(policy), 1);
         assert_eq!(ranking.eligible.len() + ranking.excluded.len(), hosts.len());
-        let explained = explain::ranking(&ranking, &policy, 1, Naming::Names, Style::Plain);
+        let explained = explain::ranking(&ranking, &policy, 1, HostNamingMode::Names, ColourStyle::Plain);
         explained.lines().for_each(check_one_line);
         let shares = assign_slots(&ranking.eligible, SlotRequest::CpusExactly(40), SlotsPerHost::PerCpu).hosts;
         let chosen: Vec<&HostView> = shares.iter().map(|share| share.host).collect();
         for format in HostfileFormat::ALL {
-            let spellings = host_entries(&chosen, hosts, format, Naming::Names, &NameContext::default());
+            let spellings =
+                host_entries(&chosen, hosts, format, HostNamingMode::Names, &NameResolutionContext::default());
             let texts: Vec<String> = spellings.into_iter().filter_map(|spelling| spelling.text).collect();
             hostfile::format_hostfile(&shares, &texts, format).lines().for_each(check_one_line);
         }
@@ -119,21 +122,21 @@ fn check_ranking(hosts: &[HostView]) {
 /// Output must have one line per host and nothing that a terminal or a script could misinterpret.
 fn check_rendering(host_table: &HostTable) {
     let hosts: Vec<&HostView> = host_table.hosts.iter().collect();
-    for text in [table::hosts(&hosts, &FIELDS, Style::Plain), csv::hosts(&hosts, &FIELDS)] {
+    for text in [table::hosts(&hosts, &FIELDS, ColourStyle::Plain), csv::hosts(&hosts, &FIELDS)] {
         assert_eq!(text.lines().count(), 1 + hosts.len(), "{text}");
         text.lines().for_each(check_one_line);
     }
-    let name_list = names::hosts(&hosts, Naming::Names);
+    let name_list = names::hosts(&hosts, HostNamingMode::Names);
     assert_eq!(name_list.lines().count(), hosts.len());
-    check_one_line(fold::fold(name_list.lines()));
+    check_one_line(fold::fold_host_names(name_list.lines()));
     let object = check_json(&json::hosts(None, host_table.interval_hundredths, &hosts, &FIELDS));
     assert_eq!(object["nodes"].as_array().map(Vec::len), Some(hosts.len()));
 }
 
 fn check_status(daemon_status: &DaemonStatus) {
     let key_setup_hint = KeySetupCommands { generate_key: "keygen".to_owned(), reload_daemon: "restart".to_owned() };
-    let explain_reject = |name: &str| Reject::from_name(name).map(Reject::explanation);
-    status::status(daemon_status, &key_setup_hint, explain_reject, Style::Plain).lines().for_each(check_one_line);
+    let explain_reject = |name: &str| RejectReason::from_name(name).map(RejectReason::explanation);
+    status::status(daemon_status, &key_setup_hint, explain_reject, ColourStyle::Plain).lines().for_each(check_one_line);
     check_json(&json::status(daemon_status));
 }
 

@@ -11,7 +11,7 @@ use peermon::config::client::DaemonLocation;
 use peermon::config::policy_name::PolicyName;
 use peermon::config::seeds::{self, HostAddress, SEEDS_MAX};
 use peermon::config::values::{
-    CostDelta, Count, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, RandomSeed, Seconds,
+    CostDelta, Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Percent, Port, RandomSeed, Seconds,
 };
 use peermon::config::{FileSettings, FileWarning, closest_match, valid_ips};
 use peermon::model::{HostName, Label, NetworkList};
@@ -89,7 +89,7 @@ fn check_valid_ips(text: &str) -> bool {
 fn check_keyring(text: &str) -> bool {
     match Keyring::parse(text) {
         Ok(keyring) => {
-            assert!(keyring.is_keyed() && !keyring.key_ids().is_empty());
+            assert!(keyring.has_secret_key() && !keyring.key_ids().is_empty());
             true
         }
         Err(error) => {
@@ -108,7 +108,7 @@ fn check_values(line: &str) -> bool {
     note_accepted(check_value::<Interval>(line, |interval| {
         assert!((Duration::from_millis(200)..=Duration::from_secs(300)).contains(&interval.get()));
     }));
-    note_accepted(check_value::<MaxDatagram>(line, |max| {
+    note_accepted(check_value::<MaxDatagramSize>(line, |max| {
         assert!((DATAGRAM_MIN..=DATAGRAM_MAX).contains(&max.get()));
     }));
     note_accepted(check_value::<NetworkName>(line, |name| check_one_line(name.as_str())));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use peermon::cluster::gossip::{Input, Node, Output, Settings};
+use peermon::cluster::gossip::{Node, NodeInput, NodeOutput, Settings};
 use peermon::facts::HostFacts;
 use peermon::model::{
     Age, Aged, Body, Departure, HostState, Message, NetworkList, NodeId, Record, Sender, SessionId, Suspicion,
@@ -90,12 +90,12 @@ impl FuzzedHost {
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: None,
-            max_datagram: DATAGRAM_DEFAULT,
+            max_datagram_bytes: DATAGRAM_DEFAULT,
         };
         let (session, now) = (lab::session(lab::LOCAL_HOST), lab::START_TIME);
         let node = Node::new(now, settings, lab::identity(lab::LOCAL_HOST), session.into(), 3, 1);
         let mut fuzzed_host = Self { node, now, admitted: BTreeSet::new(), session_count: 0 };
-        fuzzed_host.step(Input::Tick);
+        fuzzed_host.step(NodeInput::Tick);
         let version = Version { incarnation: 4, sequence: 1 };
         for host in 1..=lab::PEER_COUNT {
             let records = vec![
@@ -130,15 +130,14 @@ impl FuzzedHost {
                 self.receive(member, message);
                 return true;
             }
-            11 => self.step(Input::PortUnreachable { address: lab::endpoint(host).socket() }),
-            12 => {
-                self.step(Input::WelcomeReceived { address: lab::unknown_peer_address(), session: lab::session(host) })
-            }
-            13 => self.step(Input::ClockJumped { wall_seconds: u64::from(script.read_u16()) }),
-            14 => self.step(Input::SessionExhausted),
+            11 => self.step(NodeInput::PortUnreachable { address: lab::endpoint(host).socket() }),
+            12 => self
+                .step(NodeInput::WelcomeReceived { address: lab::unknown_peer_address(), session: lab::session(host) }),
+            13 => self.step(NodeInput::ClockJumped { wall_seconds: u64::from(script.read_u16()) }),
+            14 => self.step(NodeInput::SessionExhausted),
             _ => {
-                self.step(Input::Seeds(vec![lab::endpoint(host).socket(), lab::unknown_peer_address()]));
-                self.step(Input::StartConnectivityTest);
+                self.step(NodeInput::Seeds(vec![lab::endpoint(host).socket(), lab::unknown_peer_address()]));
+                self.step(NodeInput::StartConnectivityTest);
             }
         }
         false
@@ -153,35 +152,37 @@ impl FuzzedHost {
             }
             None => Sender { address: lab::unknown_peer_address(), session: lab::session(0), member: None },
         };
-        self.step(Input::Received { sender, queue_delay: Duration::from_micros(50), message });
+        self.step(NodeInput::Received { sender, queue_delay: Duration::from_micros(50), message });
     }
 
-    fn step(&mut self, input: Input) {
+    fn step(&mut self, input: NodeInput) {
         let mut outputs = Vec::new();
         self.node.step(self.now, input, &mut outputs);
         assert!(outputs.len() <= OUTPUTS_MAX, "{} outputs of one step", outputs.len());
         for output in outputs {
             match output {
-                Output::Send { message, .. } => check_sent(&message),
-                Output::TakeSample => self.step(Input::SampleTaken(lab::facts().to_sample(&HostFacts::default()))),
-                Output::GenerateSession => {
-                    self.session_count += 1;
-                    self.step(Input::SessionGenerated(SessionId::from_entropy(self.session_count).into()));
+                NodeOutput::Send { message, .. } => check_sent(&message),
+                NodeOutput::TakeSample => {
+                    self.step(NodeInput::SampleTaken(lab::facts().to_sample(&HostFacts::default())))
                 }
-                Output::AddMember(member) => {
+                NodeOutput::GenerateSession => {
+                    self.session_count += 1;
+                    self.step(NodeInput::SessionGenerated(SessionId::from_entropy(self.session_count).into()));
+                }
+                NodeOutput::AddMember(member) => {
                     self.admitted.insert(member.id);
                 }
-                Output::RemoveMember(id) => {
+                NodeOutput::RemoveMember(id) => {
                     self.admitted.remove(&id);
                 }
-                Output::Hello { to: destination } => {
+                NodeOutput::Hello { to: destination } => {
                     // Existing hosts reply.
                     if let Some(host) = (1..=lab::PEER_COUNT).find(|host| lab::endpoint(*host).socket() == destination)
                     {
-                        self.step(Input::WelcomeReceived { address: destination, session: lab::session(host) });
+                        self.step(NodeInput::WelcomeReceived { address: destination, session: lab::session(host) });
                     }
                 }
-                Output::Event(_) | Output::ReportForgery(_) => {}
+                NodeOutput::Event(_) | NodeOutput::ReportForgery(_) => {}
             }
         }
         assert!(self.admitted.len() <= HOSTS_MAX, "{} members", self.admitted.len());
@@ -194,7 +195,7 @@ impl FuzzedHost {
         let mut steps = 0;
         while self.node.next_deadline() <= end {
             self.now = self.now.max(self.node.next_deadline());
-            self.step(Input::Tick);
+            self.step(NodeInput::Tick);
             steps += 1;
             assert!(steps <= steps_max, "{steps} steps in {duration:?}");
         }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use peermon::facts::HostFacts;
-use peermon::sensors::{Slice, sample};
+use peermon::sensors::{SystemdSlice, sample};
 use tempfile::TempDir;
 
 /// The files that an input can name, relative to a fake root directory.
@@ -50,8 +50,8 @@ pub fn proc(bytes: &[u8]) -> bool {
     FAKE_ROOT.with(|fake_root| {
         fake_root.write(bytes);
         let root = fake_root.dir.path().join("proc");
-        let is_known = check_sample(sample(&root, Slice::Host));
-        check_sample(sample(&root, Slice::User)) || is_known
+        let is_known = check_sample(sample(&root, SystemdSlice::Host));
+        check_sample(sample(&root, SystemdSlice::User)) || is_known
     })
 }
 

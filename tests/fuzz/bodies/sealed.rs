@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{Destination, Member, Message, NetworkList, SessionId, Timestamp};
 use peermon::wire::datagram;
 use peermon::wire::limits::SEAL_OVERHEAD;
@@ -65,14 +65,17 @@ pub fn sealed(bytes: &[u8]) -> bool {
     let (mut session, _) = receiver();
     let source = lab::endpoint(1).socket();
     match session.open(lab::START_TIME, source, bytes) {
-        Ok(Opened::Hello { reply }) => assert!(reply.len() <= bytes.len(), "{} bytes in the reply", reply.len()),
-        Ok(Opened::Welcome { address, .. }) => assert_eq!(address, source),
-        Ok(Opened::Message { sender, message }) => {
+        Ok(DecryptedDatagram::Hello { reply }) => {
+            assert!(reply.len() <= bytes.len(), "{} bytes in the reply", reply.len())
+        }
+        Ok(DecryptedDatagram::Welcome { address, .. }) => assert_eq!(address, source),
+        Ok(DecryptedDatagram::Message { sender, message }) => {
             assert_eq!(sender.address, source);
             assert!(!datagram::encode(&message, DATAGRAM_DEFAULT).is_empty());
         }
         Err(_) => {
-            let counts: Vec<_> = session.rejects().iter().map(|reject| (reject.count, reject.last_sender)).collect();
+            let counts: Vec<_> =
+                session.reject_counts().iter().map(|reject| (reject.count, reject.last_sender)).collect();
             assert_eq!(counts, [(1, Some(source.ip()))]);
             return false;
         }
@@ -222,7 +225,7 @@ impl Exchange {
     fn request_welcome(&mut self, host: u8) {
         let (source, receiver_address) = (lab::endpoint(host).socket(), lab::endpoint(lab::LOCAL_HOST).socket());
         for hello in self.receiver.hello(self.now, source).datagrams {
-            if let Ok(Opened::Hello { reply }) =
+            if let Ok(DecryptedDatagram::Hello { reply }) =
                 self.peers[usize::from(host - 1)].open(self.now, receiver_address, &hello)
             {
                 assert!(reply.len() <= hello.len());
@@ -243,7 +246,7 @@ impl Exchange {
         assert!(!sent.is_opened, "opened twice: {opened:?}");
         sent.is_opened = true;
         match (opened, &sent.payload) {
-            (Opened::Message { sender, message }, Payload::Message(expected, sealed_for)) => {
+            (DecryptedDatagram::Message { sender, message }, Payload::Message(expected, sealed_for)) => {
                 assert_eq!((&message, sealed_for, sender.address), (&**expected, &session, source));
                 let author = (1..=UNKNOWN_PEER).find(|host| lab::session(*host) == sender.session);
                 let author = author.expect("the sender is one of the peers");
@@ -252,14 +255,14 @@ impl Exchange {
                     assert_eq!(member, lab::endpoint(author).id());
                 }
             }
-            (Opened::Hello { reply }, Payload::Hello) => {
+            (DecryptedDatagram::Hello { reply }, Payload::Hello) => {
                 assert!(reply.len() <= bytes.len());
                 if source == lab::endpoint(UNKNOWN_PEER).socket() {
                     self.bytes_out += reply.len();
                     assert!(self.bytes_out <= self.bytes_in);
                 }
             }
-            (Opened::Welcome { .. }, Payload::Welcome(sealed_for)) => assert_eq!(*sealed_for, session),
+            (DecryptedDatagram::Welcome { .. }, Payload::Welcome(sealed_for)) => assert_eq!(*sealed_for, session),
             (opened, _) => panic!("not what was sealed: {opened:?}"),
         }
     }
@@ -294,13 +297,13 @@ impl Exchange {
     }
 
     /// Delivers `bytes` and checks that a rejection is counted exactly once.
-    fn open(&mut self, source: SocketAddr, bytes: &[u8]) -> Result<Opened, ()> {
+    fn open(&mut self, source: SocketAddr, bytes: &[u8]) -> Result<DecryptedDatagram, ()> {
         if source == lab::endpoint(UNKNOWN_PEER).socket() {
             self.bytes_in += bytes.len();
         }
         let opened = self.receiver.open(self.now, source, bytes);
         self.reject_count += u64::from(opened.is_err());
-        let counted: u64 = self.receiver.rejects().iter().map(|reject| reject.count).sum();
+        let counted: u64 = self.receiver.reject_counts().iter().map(|reject| reject.count).sum();
         assert_eq!(counted, self.reject_count);
         opened.map_err(drop)
     }

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::Ipv6Addr;
 
 use peermon::cluster::gossip::Identity;
-use peermon::cluster::session::Opened;
+use peermon::cluster::session::DecryptedDatagram;
 use peermon::facts::HostFacts;
 use peermon::model::{
     Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
@@ -265,7 +265,7 @@ fn sealed_datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let welcome = {
         let (_, hellos) = receiver();
         match sender(1).open(lab::START_TIME, endpoint(lab::LOCAL_HOST).socket(), &hellos[0]) {
-            Ok(Opened::Hello { reply }) => reply,
+            Ok(DecryptedDatagram::Hello { reply }) => reply,
             other => panic!("no welcome: {other:?}"),
         }
     };

@@ -252,7 +252,7 @@ fn integrated_graphics_is_opt_in() {
 }
 
 #[test]
-fn radeon_after_integrated_graphics_keeps_its_number() {
+fn radeon_listed_after_integrated_gpu_keeps_its_index() {
     let machine = Workstation::new();
     machine.add_amd_card(0, 512, &[]).add_amd_card(
         1,
@@ -326,7 +326,7 @@ fn unified_memory_gpu_reports_host_memory() {
 }
 
 #[test]
-fn early_r535_gets_processes_from_smi() {
+fn early_r535_driver_lists_processes_via_nvidia_smi() {
     for (version, expected) in [("535.54.03", Busy), ("535.104.05", Free)] {
         let machine = Workstation::with_nvidia(&format!("driver {version}\ngpu T4 16384 100 0 0 0\n"));
         assert_eq!(states(&machine.install_smi("echo 'GPU-T4-0, 1'").read_gpus()), [expected]);
@@ -355,7 +355,7 @@ fn smi_output_maps_to_gpu_states() {
 }
 
 #[test]
-fn reader_samples_on_request() {
+fn gpu_reader_takes_a_sample_on_request() {
     let machine = Workstation::with_nvidia("gpu T4 16384 9000 0 1 0\n");
     let mut reader = machine.spawn_reader();
     let (mut input, output) = (reader.stdin.take().unwrap(), reader.stdout.take().unwrap());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
 use peermon::facts::{
-    DriverFault, Field, Gpu, GpuPublisher, GpuReservation, GpuUnusable, GpuVendor, Gpus, HostFacts, Value,
+    DriverFault, Field, Gpu, GpuPublisher, GpuReservation, GpuUnusableReason, GpuVendor, Gpus, HostFacts, Value,
 };
 use peermon::model::{HostView, Timestamp};
 use proptest::collection::vec;
@@ -73,7 +73,7 @@ fn identical_gpus_encode_as_compactly_as_one() {
 #[test]
 fn reserved_and_failed_gpus_are_not_free() {
     let a40 = || idle_gpu("A40", 46_068);
-    let sensed = gpu_facts(vec![a40().into_unusable(GpuUnusable::Failed), a40(), a40()]);
+    let sensed = gpu_facts(vec![a40().into_unusable(GpuUnusableReason::Failed), a40(), a40()]);
     assert_eq!(Gpus::slot_masks(&sensed), (0b111, 0b110));
     let published = with_reservation(sensed.clone(), 0b010);
     assert!(published.to_sample(&sensed).is_urgent && sensed.to_sample(&published).is_urgent);
@@ -85,7 +85,7 @@ fn reserved_and_failed_gpus_are_not_free() {
 }
 
 #[test]
-fn any_newly_busy_gpu_is_urgent() {
+fn gpu_becoming_busy_triggers_urgent_report() {
     let mut list = vec![idle_gpu("T4", 15_360); 4];
     let before = gpu_facts(list.clone());
     list[0] = busy_gpu("T4", 15_360, "ada");
@@ -116,14 +116,14 @@ fn amd_vendor_is_visible_to_older_versions() {
 #[test]
 fn truncated_gpu_list_is_warning_not_failure() {
     let host = host_with_gpus(mixed_mig(7));
-    assert_eq!((field(&host, "gpus"), Gpus::failure(&host)), (Value::Number(16), None));
+    assert_eq!((field(&host, "gpus"), Gpus::failure_message(&host)), (Value::Number(16), None));
     assert!(Gpus::problems(&host)[0].starts_with("12 more"));
 }
 
 #[test]
 fn stuck_driver_reports_only_gpu_models() {
     let mut facts = HostFacts::default();
-    Gpus { trouble: Some(DriverFault::Stuck), list: vec![idle_gpu("A100", 40_960)] }.add_to(&mut facts);
+    Gpus { trouble: Some(DriverFault::Stuck), list: vec![idle_gpu("A100", 40_960)] }.add_to_facts(&mut facts);
     let host = peer_view("node1", &with_reservation(facts, 1));
     assert_eq!(host.further.get(19), Some(&[1][..]));
     assert_eq!([field(&host, "gpus"), field(&host, "gpus_free")], [Value::Number(1), Value::Unknown]);
@@ -135,7 +135,7 @@ fn state_duration_resets_on_state_change() {
     let mut state_seconds = |now, reservations: &[GpuReservation]| {
         let mut facts = gpu_facts(vec![idle_gpu("T4", 15_360)]);
         publisher.publish(timestamp(now), &mut facts, reservations, 0);
-        Gpus::all_slots(&peer_view("node1", &facts)).unwrap().list[0].state_seconds.unwrap()
+        Gpus::from_host_with_all_slots(&peer_view("node1", &facts)).unwrap().list[0].state_seconds.unwrap()
     };
     let job = [GpuReservation { gpus: 1, user: None, since: timestamp(95) }];
     let durations = [
@@ -153,7 +153,7 @@ fn privacy_settings_hide_users() {
     let visible_users = |presence, names| {
         let mut facts = gpu_facts(vec![busy_gpu("T4", 15_360, "ada")]);
         Gpus::apply_privacy(&mut facts, presence, names);
-        let gpu = Gpus::all_slots(&peer_view("node1", &facts)).unwrap().list.remove(0);
+        let gpu = Gpus::from_host_with_all_slots(&peer_view("node1", &facts)).unwrap().list.remove(0);
         (gpu.users, gpu.user_names.len())
     };
     assert_eq!(
@@ -195,7 +195,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn short_names_keep_every_slot_and_vendor(
+    fn shortening_gpu_names_keeps_every_gpu_and_vendor(
         mut cards in vec((0_usize..3, "[a-c ]{0,60}", 2_u64..200_000, any::<bool>()), 1..=16),
     ) {
         cards.sort();

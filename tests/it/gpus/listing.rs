@@ -1,6 +1,6 @@
 //! `peermon gpus`.
 
-use peermon::facts::{GpuPublisher, GpuReservation, GpuUnusable};
+use peermon::facts::{GpuPublisher, GpuReservation, GpuUnusableReason};
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::{Value, json};
 
@@ -10,8 +10,12 @@ use crate::fake_daemon::FakeDaemon;
 
 fn lab() -> FakeDaemon {
     let a100 = || idle_gpu("A100", 40_960);
-    let mut server =
-        gpu_facts(vec![a100().into_unusable(GpuUnusable::Failed), busy_gpu("A100", 40_960, "ada"), a100(), a100()]);
+    let mut server = gpu_facts(vec![
+        a100().into_unusable(GpuUnusableReason::Failed),
+        busy_gpu("A100", 40_960, "ada"),
+        a100(),
+        a100(),
+    ]);
     let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
     GpuPublisher::default().publish(Timestamp::from_micros(124_000_000), &mut server, &[job], 3);
     let desktop = gpu_facts(vec![idle_gpu("T4", 15_360)]);
@@ -43,7 +47,7 @@ fn table_has_one_line_per_gpu() {
 }
 
 #[test]
-fn json_names_are_stable() {
+fn gpu_json_field_names_are_stable() {
     let daemon = lab();
     let listing: Value = serde_json::from_str(&run_against(&daemon, "gpus --json").stdout).unwrap();
     let expected = json!({
@@ -59,7 +63,7 @@ fn json_names_are_stable() {
 }
 
 #[test]
-fn filters_select_rows() {
+fn filter_options_limit_the_listed_gpus() {
     let daemon = lab();
     for (options, expected) in [
         ("--free", "node2:3 node10:0"),

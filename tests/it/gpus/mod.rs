@@ -36,7 +36,7 @@ fn busy_gpu(model: &str, mib: u64, user: &str) -> Gpu {
 
 fn gpu_facts(list: Vec<Gpu>) -> HostFacts {
     let mut facts = HostFacts::default();
-    Gpus { trouble: None, list }.add_to(&mut facts);
+    Gpus { trouble: None, list }.add_to_facts(&mut facts);
     facts
 }
 
@@ -56,5 +56,5 @@ fn host_with_gpus(list: Vec<Gpu>) -> HostView {
 /// The mask of the slots of `host` that match `request`, or 0 if there are too few.
 fn matching_slots(host: &HostView, request: &str) -> u32 {
     let request: peermon::facts::GpuRequest = request.parse().unwrap();
-    if request.fits(host) == Some(true) { request.slot_mask(host) } else { 0 }
+    if request.is_satisfiable_on(host) == Some(true) { request.slot_mask(host) } else { 0 }
 }

@@ -1,11 +1,11 @@
 //! The meaning of `--gpu`.
 
-use peermon::facts::{Gpu, GpuRequest, GpuUnusable, GpuVendor};
+use peermon::facts::{Gpu, GpuRequest, GpuUnusableReason, GpuVendor};
 
 use super::{busy_gpu, host_with_gpus, idle_gpu, matching_slots};
 
 #[test]
-fn common_spellings_match() {
+fn common_spellings_of_gpu_requests_match() {
     let host = host_with_gpus(vec![idle_gpu("GeForce RTX 4090", 24_564); 2]);
     let accepted = "1|2|24G|2x24G|20g|24GB|2 x 20G|4090|2x4090|rtx4090|RTX-4090|rtx4090:2|gpu:4090:2|GPU:4090:2|gpu:2|rtx40*|*rtx*|\
                     nvidia|nvidia rtx 4090|NVIDIA GeForce RTX 4090";
@@ -46,7 +46,7 @@ fn invalid_gpu_requests_are_explained() {
 }
 
 #[test]
-fn idle_cards_match_their_nominal_size() {
+fn idle_gpu_matches_request_for_its_nominal_memory() {
     for (mib, nominal_gib) in
         [(24_564, 24), (23_034, 24), (46_068, 48), (15_360, 16), (11_264, 11), (81_559, 80), (143_771, 141)]
     {
@@ -70,7 +70,7 @@ fn multi_gpu_request_skips_mig_unless_named() {
 }
 
 #[test]
-fn vendors_are_not_mixed() {
+fn one_request_never_gets_gpus_of_different_vendors() {
     let radeon = Gpu { vendor: GpuVendor::Amd, ..idle_gpu("Radeon RX 7900 XT", 20_464) };
     let mixed_vendors = host_with_gpus(vec![idle_gpu("T4", 15_360), radeon.clone()]);
     assert_eq!(["1", "2", "20G"].map(|request| matching_slots(&mixed_vendors, request)), [0b01, 0, 0b10]);
@@ -82,14 +82,15 @@ fn vendors_are_not_mixed() {
 fn waiting_request_ignores_failed_gpus() {
     let t4 = || idle_gpu("T4", 15_360);
     let request = |text: &str| text.parse::<GpuRequest>().unwrap();
-    let one_working = host_with_gpus(vec![t4().into_unusable(GpuUnusable::Failed), busy_gpu("T4", 15_360, "ada")]);
+    let one_working =
+        host_with_gpus(vec![t4().into_unusable(GpuUnusableReason::Failed), busy_gpu("T4", 15_360, "ada")]);
     assert_eq!(
-        (request("1").fits(&one_working), request("16G").including_busy().slot_mask(&one_working)),
+        (request("1").is_satisfiable_on(&one_working), request("16G").including_busy().slot_mask(&one_working)),
         (Some(false), 0b10)
     );
-    assert_eq!(request("2").including_busy().fits(&one_working), Some(false));
-    assert_eq!(request("1").fits(&host_with_gpus(vec![Gpu { free: None, ..t4() }])), None);
-    assert_eq!(request("1").fits(&host_with_gpus(vec![Gpu { closed: true, ..t4() }])), Some(false));
+    assert_eq!(request("2").including_busy().is_satisfiable_on(&one_working), Some(false));
+    assert_eq!(request("1").is_satisfiable_on(&host_with_gpus(vec![Gpu { free: None, ..t4() }])), None);
+    assert_eq!(request("1").is_satisfiable_on(&host_with_gpus(vec![Gpu { closed: true, ..t4() }])), Some(false));
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn ranks_run_on_distinct_hosts() {
 }
 
 #[test]
-fn failed_rank_stops_the_others() {
+fn failed_job_rank_stops_the_other_ranks() {
     let cluster = Cluster::start(&[0, 0]);
     let script = r#"if [ "$PET_NODE_RANK" = 0 ]; then echo "pid $$"; touch started; exec sleep 120; fi
         timeout 60 sh -c 'until [ -e started ]; do sleep 0.1; done'; exit 9"#;

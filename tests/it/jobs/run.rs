@@ -55,7 +55,7 @@ fn remote_job_gets_only_requested_variables() {
 }
 
 #[test]
-fn exit_codes_follow_the_shell() {
+fn job_exit_codes_follow_shell_conventions() {
     let cluster = Cluster::start(&[0]);
     for (script, code) in [("true", 0), ("exit 3", 3), ("exit 255", 255), ("kill -USR1 $$", 138), ("kill -9 $$", 137)] {
         let outcome = cluster.run("run", script);

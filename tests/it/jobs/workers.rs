@@ -20,7 +20,7 @@ fn wait_for_events(pool: &Caller, event: &str, count: usize) -> Vec<String> {
 }
 
 #[test]
-fn pool_starts_shrinks_and_stops() {
+fn worker_pool_starts_shrinks_and_stops() {
     let cluster = Cluster::start(&[0, 0]);
     let mut pool = cluster.spawn("workers -n 2 --json --control", WORKER);
     assert_eq!(wait_for_events(&pool, "joined", 2), ["node1", "node2"]);

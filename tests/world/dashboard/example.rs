@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use peermon::cluster::history::History;
 use peermon::facts::{
-    CheckLevel, CheckResult, DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HostFacts, HostFlags, Presence,
-    TMP, add_custom_error, add_custom_facts,
+    DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts,
+    HostFlags, TMP_DIR_NAME, UserPresence, add_custom_error, add_custom_facts,
 };
 use peermon::model::{HostState, HostView, Timestamp};
 
@@ -27,7 +27,7 @@ fn with_facts(host: HostView, mut facts: HostFacts) -> HostView {
         is_throttled: None,
         has_no_gpus: false,
     }
-    .add_to(&mut facts);
+    .add_to_facts(&mut facts);
     let mut optional_facts = facts.metadata_facts;
     facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
     HostView { further: optional_facts, ..host }
@@ -52,21 +52,22 @@ fn host(number: u32) -> HostView {
     let (room, seat) = ((number - 1) / 30, (number - 1) % 30 + 1);
     let user = format!("user{number}");
     let mut facts = HostFacts::default();
-    Presence { users: number % 3, console: seat % 6 == 4, is_avoided: false }
-        .add_to(&mut facts, std::slice::from_ref(&user));
-    DiskSpace { swap_used: Some(0), free: vec![(TMP, Some(1 << 35)), ("scratch", Some(1 << 40))] }.add_to(&mut facts);
+    UserPresence { users: number % 3, console: seat % 6 == 4, should_avoid_host: false }
+        .add_to_facts(&mut facts, std::slice::from_ref(&user));
+    DiskSpace { swap_used: Some(0), free: vec![(TMP_DIR_NAME, Some(1 << 35)), ("scratch", Some(1 << 40))] }
+        .add_to_facts(&mut facts);
     add_custom_facts(&["os=22.04".parse().unwrap()], &mut facts);
     let mut host = rows::host_with_load(&format!("node{number}"), 0.0, 16, 64);
     if let Some(&(model, gib, count)) = [("A100", 80, 8), ("RTX 4090", 24, 4), ("L40S", 48, 4)].get(seat as usize - 1) {
         host = rows::host_with_load(&format!("gpu{number}"), 0.0, 64, 512);
         let list = (0..count).map(|index| gpu(model, gib, (index < 7 - 2 * seat).then_some(user.as_str()))).collect();
-        Gpus { trouble: None, list }.add_to(&mut facts);
+        Gpus { trouble: None, list }.add_to_facts(&mut facts);
         let job = GpuReservation { gpus: 1, user: Some(user), since: time_ago(5_400) };
         GpuPublisher::default().publish(time_ago(0), &mut facts, &[job], if number == 1 { 2 } else { 0 });
     }
     if number % 70 == 7 {
         let (by, reason) = ("root".to_owned(), "Replacing a fan".to_owned());
-        Drain { author: by, reason, started_after_boot: 0, until: Some(4_000_000_000) }.add_to(&mut facts);
+        Drain { author: by, reason, start_seconds_after_boot: 0, until: Some(4_000_000_000) }.add_to_facts(&mut facts);
         host.not_offered = true;
     }
     let labels = [format!("room=B{}", room + 10), format!("seat=B{}-{seat}", room + 10)];
@@ -114,11 +115,13 @@ pub fn lab(size: u32) -> FakeDaemon {
 /// One host, node1, with `<i>` in every text that can hold it. Names and labels cannot.
 pub fn lab_with_markup() -> FakeDaemon {
     let mut facts = HostFacts::default();
-    Drain { author: "<i>by".to_owned(), reason: "<i>reason".to_owned(), ..Drain::default() }.add_to(&mut facts);
-    CheckResult::new(CheckLevel::Warning, "disk", "<i>check").add_to(&mut facts);
-    Presence { users: 1, console: false, is_avoided: false }.add_to(&mut facts, &["<i>user".to_owned()]);
-    DiskSpace { swap_used: None, free: vec![(TMP, None), ("<i>disk", Some(1 << 30))] }.add_to(&mut facts);
-    Gpus { trouble: None, list: vec![gpu("<i>model", 8, Some("<i>user"))] }.add_to(&mut facts);
+    Drain { author: "<i>by".to_owned(), reason: "<i>reason".to_owned(), ..Drain::default() }.add_to_facts(&mut facts);
+    HealthCheckResult::new(HealthCheckLevel::Warning, "disk", "<i>check").add_to_facts(&mut facts);
+    UserPresence { users: 1, console: false, should_avoid_host: false }
+        .add_to_facts(&mut facts, &["<i>user".to_owned()]);
+    DiskSpace { swap_used: None, free: vec![(TMP_DIR_NAME, None), ("<i>disk", Some(1 << 30))] }
+        .add_to_facts(&mut facts);
+    Gpus { trouble: None, list: vec![gpu("<i>model", 8, Some("<i>user"))] }.add_to_facts(&mut facts);
     add_custom_facts(&["os=<i>fact".parse().unwrap()], &mut facts);
     add_custom_error("<i>error", &mut facts);
     let host = with_facts(HostView { not_offered: true, software: "<i>version".into(), ..rows::host("node1") }, facts);

@@ -42,7 +42,7 @@ fn count_script(selector: &str) -> String {
 }
 
 #[test]
-fn dashboard_follows_real_daemons() {
+fn dashboard_shows_live_state_of_real_daemons() {
     if is_browser_missing() {
         return;
     }
@@ -97,7 +97,7 @@ fn overview_shows_totals() {
 }
 
 #[test]
-fn host_page_has_charts_with_gaps() {
+fn host_page_charts_show_gaps_for_missing_data() {
     if is_browser_missing() {
         return;
     }
@@ -168,7 +168,7 @@ fn markup_in_host_data_is_escaped() {
 }
 
 #[test]
-fn views_are_accessible() {
+fn dashboard_views_pass_accessibility_checks() {
     if is_browser_missing() || skip::unless_installed(&["/usr/bin/npm"]) {
         return;
     }

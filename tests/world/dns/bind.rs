@@ -191,7 +191,7 @@ fn server_may_be_ipv6_address_or_host_name() {
 }
 
 #[test]
-fn published_host_stays_within_hysteresis() {
+fn host_stays_published_while_cost_is_within_hysteresis() {
     let hosts_with_load =
         |load| (1..=3).map(|number| lab_host(number, if number == 1 { load } else { 8.0 })).collect::<Vec<_>>();
     let Some((server, updater)) = start_open_zone(hosts_with_load(0.0)) else { return skip::because(NO_BIND) };

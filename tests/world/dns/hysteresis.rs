@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use peermon::model::HostView;
 use peermon::scheduler::placement::dns_selection::{AddressFamilies, DnsSelection};
-use peermon::scheduler::placement::{Criteria, Policy, rank};
+use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 use rand::Rng;
 use rand_pcg::Pcg64Mcg;
 
@@ -55,7 +55,7 @@ impl LoadWalk {
     }
 }
 
-const POLICY: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
+const POLICY: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
 
 /// The result of a simulated day.
 struct DayStats {
@@ -71,7 +71,7 @@ struct DayStats {
 fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
     let rules = DnsSelection {
         count: 5,
-        hysteresis: DnsSelection::HYSTERESIS,
+        hysteresis: DnsSelection::DEFAULT_HYSTERESIS,
         families: AddressFamilies::Both,
         networks: Default::default(),
     };
@@ -81,7 +81,7 @@ fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
     for run in 0..RUNS {
         walk.step();
         let hosts = walk.hosts();
-        let ranking = rank(&hosts, &Criteria::any_host(POLICY), run);
+        let ranking = rank(&hosts, &SelectionCriteria::any_host(POLICY), run);
         let chosen = match &retention {
             Some(policy) => rules.choose(policy, &ranking.eligible, &published),
             None => rules.choose(&POLICY, &ranking.eligible, &BTreeSet::new()),
@@ -96,7 +96,7 @@ fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
 }
 
 #[test]
-fn hysteresis_reduces_changes_at_little_extra_cost() {
+fn hysteresis_reduces_dns_updates_at_little_extra_cost() {
     for seed in 1..=5 {
         let baseline = simulate_day(seed, None);
         let print = |label: &str, stats: &DayStats| {

@@ -61,7 +61,7 @@ fn selection_options_match_other_commands() {
 }
 
 #[test]
-fn explain_prints_ranking_and_still_updates() {
+fn explain_option_prints_ranking_and_still_updates_dns() {
     let server = FakeServer::start(Behavior::correct());
     let mut hosts = hosts();
     let loopback = "127.0.0.1".parse().unwrap();
@@ -115,7 +115,7 @@ fn honors_timeout_option() {
 fn drained_host_is_not_published() {
     let server = FakeServer::start(Behavior::correct());
     let mut facts = HostFacts::default();
-    Drain::new("ada", "new disk", 60, Some(100)).add_to(&mut facts);
+    Drain::new("ada", "new disk", 60, Some(100)).add_to_facts(&mut facts);
     let drained = HostView { not_offered: true, further: facts.metadata_facts, ..lab_host(1, 0.0) };
     let updater = Updater::with_hosts(vec![drained, lab_host(2, 8.0)]);
     let outcome = updater.run(&format!("--zone lab.test -n 2 --server {}", server.address));

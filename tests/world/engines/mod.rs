@@ -83,24 +83,24 @@ fn workflow_snakemake_retries_and_orders_jobs() {
 }
 
 #[test]
-fn rendezvous_defaults_yield_to_user_settings() {
+fn user_settings_override_rendezvous_defaults() {
     run_on_network(include_str!("rendezvous.bash"));
 }
 
 #[test]
-fn parallel_survives_power_loss_and_console_user() {
+fn gnu_parallel_survives_power_loss_and_console_login() {
     run_on_network(&(write_example_script("integrations.md", "live-hosts") + include_str!("parallel.bash")));
 }
 
 #[test]
-fn ansible_does_not_expand_user_text() {
+fn ansible_does_not_expand_templates_in_user_text() {
     if !skip::unless_installed(&["/usr/bin/ansible"]) {
         run_on_network(include_str!("ansible.bash"));
     }
 }
 
 #[test]
-fn torch_all_reduce() {
+fn torch_all_reduce_succeeds_across_hosts() {
     run_in_environment("torch", include_str!("torchrun.bash"));
 }
 
@@ -113,6 +113,6 @@ fn torch_deepspeed_gets_free_gpus() {
 }
 
 #[test]
-fn jupyter_recipe_reaches_a_reserved_gpu() {
+fn jupyter_recipe_runs_on_a_reserved_gpu() {
     run_in_environment("jupyter", &(write_example_script("jobs.md", "jupyter server") + include_str!("jupyter.bash")));
 }

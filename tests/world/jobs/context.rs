@@ -3,7 +3,7 @@
 use super::lab::{run, run_on_network};
 
 #[test]
-fn job_gets_the_callers_context() {
+fn job_inherits_the_callers_environment() {
     run(r#"
 start_lab 0 0
 module() { echo "loaded $1"; }
@@ -33,7 +33,7 @@ exits 125 'auto, all or minimal' peermon run --export TOKEN -- true
 }
 
 #[test]
-fn secrets_stay_with_the_account_and_trusted_hosts() {
+fn secrets_go_only_to_same_account_on_trusted_hosts() {
     run(r#"
 mount -t tmpfs tmpfs /home
 start_lab 0
@@ -50,7 +50,7 @@ same "$(peermon run -- printenv TOKEN)" secret
 }
 
 #[test]
-fn job_without_gpus_does_not_see_reserved_ones() {
+fn job_without_gpu_request_cannot_see_reserved_gpus() {
     run(r#"
 start_lab 2
 visible() { peermon run "$@" -- sh -c 'echo "${ROCR_VISIBLE_DEVICES-all}"'; }
@@ -77,7 +77,7 @@ PS1='$ ' SHELL=/bin/bash tmux -L test -f /dev/null new-session -d -x 150 -y 40 '
 "#;
 
 #[test]
-fn terminal_behaves_as_a_local_one() {
+fn remote_job_terminal_behaves_like_local_terminal() {
     run(&format!(
         "start_lab 1{TERMINAL_SCRIPT}{}",
         r#"

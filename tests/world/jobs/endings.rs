@@ -3,7 +3,7 @@
 use super::lab::{run, run_on_network};
 
 #[test]
-fn stop_ends_every_descendant() {
+fn stopping_a_job_ends_all_descendant_processes() {
     run(r#"
 start_lab 1
 job='(env -i setsid sh -c "trap \"\" TERM; echo \$\$ >child; exec sleep 300" >/dev/null 2>&1 &); sleep 300'
@@ -22,7 +22,7 @@ exits 137 'killed by signal 9 (SIGKILL) on node3' peermon run -- sh -c 'kill -KI
 }
 
 #[test]
-fn failure_ends_only_processes_that_hold_the_output() {
+fn failed_job_kills_only_children_holding_its_output() {
     run(r#"
 start_lab 1
 exits 3 'ending sleep' timeout 60 peermon run --gpu 1 -- \
@@ -36,7 +36,7 @@ same "$(peermon run -- sh -c '(sleep 2; echo late) & exit 0')" late
 }
 
 #[test]
-fn daemon_started_in_a_job_does_not_belong_to_it() {
+fn daemon_started_in_a_job_is_not_part_of_the_job() {
     run(r#"
 start_lab 1
 mkdir /tmp/private
@@ -82,7 +82,7 @@ test ! -e started
 }
 
 #[test]
-fn signal_ends_run_despite_a_stalled_reader() {
+fn signal_ends_run_command_despite_blocked_output() {
     run(r#"
 start_lab 0
 mkfifo pipe
@@ -101,7 +101,7 @@ done
 }
 
 #[test]
-fn run_warns_of_a_dead_host_and_ends_after_its_reboot() {
+fn run_command_warns_of_dead_host_and_exits_on_reboot() {
     run_on_network(
         r#"
 start_network 0

@@ -17,7 +17,7 @@ sweep_during() {
 "#;
 
 #[test]
-fn sweep_survives_sshd_outage() {
+fn job_batch_survives_sshd_outage() {
     run(&format!(
         "start_lab 1 1{SWEEP_SCRIPT}{}",
         r#"
@@ -41,7 +41,7 @@ grep -q 'waiting: .*ssh connections' plain.log
 }
 
 #[test]
-fn sweep_survives_packet_loss() {
+fn job_batch_survives_packet_loss() {
     run_on_network(&format!(
         "start_network 2{SWEEP_SCRIPT}{}",
         r#"
@@ -57,7 +57,7 @@ sweep_during lose_packets
 }
 
 #[test]
-fn sweep_survives_hung_local_daemon() {
+fn job_batch_survives_hung_local_daemon() {
     run(&format!(
         "start_lab 2{SWEEP_SCRIPT}{}",
         r#"
@@ -86,7 +86,7 @@ same "$(<runs)" once
 }
 
 #[test]
-fn dropped_login_is_repeated_but_a_started_command_is_not() {
+fn dropped_login_is_retried_only_before_command_starts() {
     run(r#"
 start_lab 1
 echo 'rm ~/.bashrc; kill -9 $PPID; exit' >~/.bashrc
@@ -124,7 +124,7 @@ same "$(xargs <order)" 'blocker second first third'
 }
 
 #[test]
-fn jobs_get_through_max_startups_and_max_sessions() {
+fn jobs_start_despite_sshd_connection_limits() {
     run(r#"
 start_lab 0
 SSHD=(/usr/sbin/sshd -o MaxStartups=2 -o MaxSessions=2)
@@ -139,7 +139,7 @@ exits 1 '' grep 'Session open refused' errors
 }
 
 #[test]
-fn refused_login_is_not_repeated() {
+fn refused_login_is_not_retried() {
     run(r#"
 start_lab 0 0
 printf 'Host node4\n    PubkeyAuthentication no\n' >>~/.ssh/config

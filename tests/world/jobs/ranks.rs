@@ -3,7 +3,7 @@
 use super::lab::run_on_network as run;
 
 #[test]
-fn ranks_find_each_other() {
+fn job_ranks_can_connect_to_each_other() {
     run(r#"
 start_network 2 2
 cat >meet.py <<'END'
@@ -98,7 +98,7 @@ all_ended pids.3
 }
 
 #[test]
-fn competing_requests_all_finish() {
+fn competing_multi_host_jobs_all_finish() {
     run(r#"
 start_network 1 1 1
 available

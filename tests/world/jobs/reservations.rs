@@ -3,7 +3,7 @@
 use super::lab::run;
 
 #[test]
-fn reservation_follows_background_processes() {
+fn reservation_lasts_while_background_processes_run() {
     run(r#"
 start_lab 1
 popen() { echo "python3 -c 'import subprocess as s; print(s.Popen([\"/bin/sleep\", \"300\"], stdout=s.DEVNULL, stderr=s.DEVNULL, $1).pid)'"; }
@@ -22,7 +22,7 @@ eventually free_gpus 1
 }
 
 #[test]
-fn reservation_outlives_killed_holder() {
+fn reservation_survives_killed_holder_process() {
     run(r#"
 start_lab 1
 smarterSSH -f --gpu 1 -- 'echo $$ >/tmp/job; exec sleep 300'
@@ -56,7 +56,7 @@ wait $waiter
 }
 
 #[test]
-fn late_holder_never_shares_a_gpu() {
+fn slow_login_never_shares_a_gpu_with_another_job() {
     run(r#"
 start_lab 1
 printf '#!/bin/sh\ntouch prompt; until [ -e password ]; do sleep 0.1; done; exec ssh "$@"' >slow-ssh

@@ -31,7 +31,7 @@ peermon run --lost-after 5 -- cat data | { sleep 8; cmp - data; }
 }
 
 #[test]
-fn explains_failures() {
+fn run_command_explains_why_a_job_failed() {
     run(r#"
 start_lab 1
 exits 125 '/missing on node3' peermon run --gpu 1 --chdir /missing -- true
@@ -87,7 +87,7 @@ fn signals_end_the_process_group() {
 }
 
 #[test]
-fn signals_work_on_a_shared_connection() {
+fn signals_reach_job_over_multiplexed_ssh_connection() {
     run(&format!("start_lab 1; share_connections 60{SIGNALS_SCRIPT} ssh -O check node3"));
 }
 
@@ -124,7 +124,7 @@ available
 }
 
 #[test]
-fn failed_login_tries_other_hosts() {
+fn job_tries_other_hosts_after_failed_login() {
     run(r#"
 start_lab 1 1 1 1
 printf 'Host node4\n    PubkeyAuthentication no\n' >>~/.ssh/config
@@ -139,7 +139,7 @@ same "$(grep -c 'Permission denied' /tmp/lab/stderr.log)" 3
 }
 
 #[test]
-fn waits_for_an_installed_daemon() {
+fn run_command_waits_for_installed_daemon_to_start() {
     run(r#"
 start_lab 1
 kill -9 "$(</tmp/lab/1/pid)"
@@ -179,7 +179,7 @@ wait $patient
 }
 
 #[test]
-fn parallel_sweep_never_shares_a_gpu() {
+fn parallel_jobs_never_share_a_gpu() {
     run(r#"
 start_lab 2 2
 ln -s /usr/bin/python3 /mnt/stand-ins/python

@@ -29,7 +29,7 @@ fn run(script: &str) {
 }
 
 #[test]
-fn starts_on_the_best_hosts_and_scales() {
+fn workers_start_on_best_hosts_and_scale() {
     run(r#"
 start_network 0 0 0
 set_load 3 9
@@ -65,7 +65,7 @@ for name in joined leaving left; do count $name 4; done
 }
 
 #[test]
-fn yields_to_console_users_and_drains() {
+fn workers_leave_hosts_on_console_login_or_drain() {
     run(r#"
 start_network 0 0 0
 sit_down 5
@@ -128,7 +128,7 @@ eventually free_gpus 2
 }
 
 #[test]
-fn replaces_a_dead_host() {
+fn worker_on_dead_host_is_replaced() {
     run(r#"
 start_network 0 0
 # Only gossip can report the loss in time.
@@ -211,7 +211,7 @@ stop
 }
 
 #[test]
-fn returns_to_the_best_host() {
+fn worker_returns_to_best_host_once_it_is_free_again() {
     run(r#"
 start_network 0 0 0
 set_load 4 4
@@ -251,7 +251,7 @@ stop
 }
 
 #[test]
-fn gives_up_only_if_all_workers_fail() {
+fn pool_exits_only_if_all_workers_fail() {
     run(r#"
 start_network 0 0
 start -n 2 -- sh -c '[ $HOST_NUMBER = 3 ] && exec worker'

@@ -222,7 +222,7 @@ fn renumbered_hosts_find_each_other_by_name() {
 }
 
 #[test]
-fn renumbered_hosts_retry_names_that_change_late() {
+fn renumbered_hosts_reconnect_after_delayed_dns_update() {
     // By then the resolver has stopped retrying, and its first lookup after the move finds the old addresses.
     in_lab(|| check_renumbering(12 * SECOND, 3 * SECOND));
 }

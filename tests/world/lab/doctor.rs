@@ -490,7 +490,7 @@ fn detects_clone_using_local_address() {
 }
 
 #[test]
-fn detects_mixed_intervals() {
+fn detects_mixed_report_intervals() {
     in_lab(|| {
         let (lab, _sshd) = running_lab(|lab| {
             lab[2].remove_option("-n");
@@ -607,7 +607,7 @@ fn detects_sshd_not_accepting_connections() {
 }
 
 #[test]
-fn does_not_connect_to_sshd() {
+fn doctor_does_not_connect_to_sshd() {
     in_lab(|| {
         let (lab, sshd) = running_lab(|_| {});
         drop(sshd);
@@ -680,7 +680,7 @@ fn users_need_no_access_to_system_key() {
 }
 
 #[test]
-fn root_does_not_disclose_files_named_by_daemon() {
+fn doctor_as_root_never_prints_files_named_by_daemon() {
     with_system_daemon(|mut lab| {
         let file = |name: &str| lab[0].dir.join("etc/peermon").join(name);
         let (default_file, custom_file) = (file("machines.txt"), file("named.txt"));
@@ -737,7 +737,7 @@ fn start_other_users_daemon(lab: &Lab, arguments: &[&str]) -> std::process::Chil
 }
 
 #[test]
-fn root_is_referred_to_the_owner_of_a_private_daemon() {
+fn doctor_tells_root_to_run_as_private_daemons_owner() {
     in_multi_user_lab(|| {
         let (mut lab, _sshd) = running_lab(|_| {});
         lab[0].kill();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{
     Destination, Endpoint, KnownVersion, Member, Message, NetworkList, NodeId, Record, SessionId, Timestamp, Urgency,
     Version,
@@ -47,7 +47,7 @@ fn garbage(number: u64, key_id: u8) -> Vec<u8> {
 fn garbage_flood_blocks_neither_gossip_nor_clients() {
     in_exclusive_lab(|| {
         let (lab, socket, target) = lab_with_outside_socket(3);
-        let key_id = Keyring::open("default").key_ids()[0];
+        let key_id = Keyring::for_open_network("default").key_ids()[0];
         let done = AtomicBool::new(false);
         let (sent, slowest) = thread::scope(|scope| {
             let flood_thread = scope.spawn(|| {
@@ -115,7 +115,7 @@ impl UnknownPeer {
         let (mut session, mut bytes) = (None, [0; 2_048]);
         while let Ok((length, source)) = self.socket.recv_from(&mut bytes) {
             self.received = [self.received[0] + 1, self.received[1] + length];
-            if let Ok(Opened::Welcome { session: remote_session, .. }) =
+            if let Ok(DecryptedDatagram::Welcome { session: remote_session, .. }) =
                 self.session.open(Timestamp::ZERO, source, &bytes[..length])
             {
                 session = Some(remote_session);
@@ -131,7 +131,7 @@ fn replies_to_unknown_peers_are_not_amplified() {
         let (lab, socket, target) = lab_with_outside_socket(5);
         let ids: Vec<NodeId> = lab[0].table().unwrap().hosts.iter().map(|host| host.id).collect();
         socket.set_read_timeout(Some(Duration::from_millis(5))).unwrap();
-        let key_ids = Keyring::open("default").key_ids();
+        let key_ids = Keyring::for_open_network("default").key_ids();
         let mut peer = UnknownPeer { socket, session: new_session(99), sent: [0; 2], received: [0; 2] };
         let hello = peer.session.hello(Timestamp::ZERO, target).datagrams;
         peer.send(&hello, target);
@@ -177,7 +177,7 @@ const HANDOVERS: u32 = 100_000;
 const MAX_RESIDENT_KIB: u64 = 16 << 10;
 
 #[test]
-fn memory_stays_bounded_under_forged_handovers() {
+fn memory_stays_bounded_under_forged_gossip_messages() {
     in_exclusive_lab(|| {
         let (mut lab, socket, target) = lab_with_outside_socket(2);
         let local = Endpoint { address: lab[2].address, port: socket.local_addr().unwrap().port(), salt: 0 };
@@ -187,17 +187,18 @@ fn memory_stays_bounded_under_forged_handovers() {
         socket.set_read_timeout(Some(SECOND)).unwrap();
         let mut bytes = [0; 2_048];
         let (length, source) = socket.recv_from(&mut bytes).unwrap();
-        let Ok(Opened::Welcome { session, .. }) = forger.open(Timestamp::ZERO, source, &bytes[..length]) else {
+        let Ok(DecryptedDatagram::Welcome { session, .. }) = forger.open(Timestamp::ZERO, source, &bytes[..length])
+        else {
             panic!("the hello got no welcome")
         };
         let target_id = NodeId::from_bytes([7; 6]);
-        let key_ids = Keyring::open("default").key_ids();
+        let key_ids = Keyring::for_open_network("default").key_ids();
         forger.add_member(Timestamp::ZERO, Member { id: target_id, address: target, session, key_ids, key: None });
         socket.set_nonblocking(true).unwrap();
         for sent in 0..HANDOVERS {
             // Behave like a normal member: report the local host and reply to hellos.
             while let Ok((length, source)) = socket.recv_from(&mut bytes) {
-                if let Ok(Opened::Hello { reply }) = forger.open(Timestamp::ZERO, source, &bytes[..length]) {
+                if let Ok(DecryptedDatagram::Hello { reply }) = forger.open(Timestamp::ZERO, source, &bytes[..length]) {
                     socket.send_to(&reply, source).unwrap();
                 }
             }
@@ -243,7 +244,7 @@ fn memory_stays_bounded_under_forged_handovers() {
 
 /// A session for the default network, which needs no key.
 fn new_session(entropy: u64) -> Session {
-    let (keyring, id) = (Keyring::open("default"), SessionId::from_entropy(entropy));
+    let (keyring, id) = (Keyring::for_open_network("default"), SessionId::from_entropy(entropy));
     Session::new(Timestamp::ZERO, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, id)
 }
 

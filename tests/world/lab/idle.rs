@@ -48,7 +48,7 @@ fn check_follows_address(lab: &Lab) {
 }
 
 #[test]
-fn reads_only_ready_sockets() {
+fn idle_daemon_reads_only_ready_sockets() {
     in_lab(|| {
         let quiet = quiet_trace(&start_traced_lab(&["-e", "trace=socket,sendmsg,recvmsg"]));
         let reads = quiet.lines().filter(|line| line.contains("recvmsg") && line.contains(" = "));
@@ -71,7 +71,7 @@ fn scans_addresses_only_after_changes() {
 }
 
 #[test]
-fn polls_if_netlink_is_denied() {
+fn daemon_polls_addresses_if_netlink_is_denied() {
     in_lab(|| {
         // strace selects a call by its position, so a first run finds that.
         let calls = read_trace(&start_traced_lab(&["-e", "trace=bind"])[0]);
@@ -84,7 +84,7 @@ fn polls_if_netlink_is_denied() {
 }
 
 #[test]
-fn polls_if_descriptors_are_scarce() {
+fn daemon_falls_back_to_polling_at_low_fd_limit() {
     in_lab(|| {
         let mut lab = Lab::seeded(2, 2);
         lab[0].wrapper = ["prlimit", "--nofile=32"].map(str::to_owned).to_vec();

@@ -100,7 +100,7 @@ fn invalid_seed_lines_are_skipped_with_warning() {
 }
 
 #[test]
-fn invalid_prefix_lines_are_skipped_with_warning() {
+fn invalid_ip_prefix_lines_are_skipped_with_warning() {
     in_lab(|| {
         let text = "10.77\n256.256.256\n";
         check_starts(
@@ -186,7 +186,7 @@ fn port_must_be_between_1_and_65534() {
 }
 
 #[test]
-fn validates_interval_and_defaults_if_not_positive() {
+fn interval_is_validated_and_non_positive_uses_default() {
     in_lab(|| {
         for value in ["abc", "86400", "0.1", "300.5", "NaN", ""] {
             let message = format!("'{value}' is not an interval between 0.2 and 300 seconds");

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{NetworkList, SessionId, Timestamp};
 
 use super::harness::{Host, Lab, key_file_text, retry_on_eintr};
@@ -100,7 +100,7 @@ pub fn send_hello(socket: &UdpSocket, target: &str) -> SocketAddr {
     // Use a new session each time, because a repeated hello is rejected.
     static NEXT_SESSION: AtomicU64 = AtomicU64::new(4711);
     let (now, id) = (Timestamp::default(), SessionId::from_entropy(NEXT_SESSION.fetch_add(1, Ordering::Relaxed)));
-    let keyring = Keyring::open("default");
+    let keyring = Keyring::for_open_network("default");
     let mut session = Session::new(now, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, id);
     for datagram in session.hello(now, target.parse().unwrap()).datagrams {
         socket.send_to(&datagram, target).unwrap();
@@ -108,7 +108,7 @@ pub fn send_hello(socket: &UdpSocket, target: &str) -> SocketAddr {
     let mut bytes = [0; 2000];
     let (length, source) = retry_on_eintr(|| socket.recv_from(&mut bytes)).unwrap();
     let opened = session.open(now, source, &bytes[..length]);
-    assert!(matches!(opened, Ok(Opened::Welcome { .. })), "{opened:?}");
+    assert!(matches!(opened, Ok(DecryptedDatagram::Welcome { .. })), "{opened:?}");
     source
 }
 

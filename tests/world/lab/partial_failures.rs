@@ -80,7 +80,7 @@ fn host_without_inbound_traffic_gets_no_work() {
 }
 
 #[test]
-fn one_way_links_exclude_no_host() {
+fn hosts_stay_available_despite_one_way_links() {
     in_lab_with_nft(|| {
         let lab = Lab::converged(6, 2);
         let blocked = [(1, 2), (3, 4)];
@@ -158,7 +158,7 @@ fn peers_follow_address_change() {
 }
 
 #[test]
-fn reused_address_lists_only_new_host() {
+fn only_new_host_is_listed_after_address_reuse() {
     in_lab(|| {
         let mut lab = Lab::converged(4, 1);
         lab[3].kill();

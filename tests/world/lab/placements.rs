@@ -27,7 +27,7 @@ fn run(lab: &Lab, args: &str) {
 }
 
 #[test]
-fn placements_are_counted_separately_from_load() {
+fn pending_jobs_are_counted_separately_from_load() {
     in_lab(|| {
         let mut lab = Lab::seeded(2, 1);
         lab[0].env_vars.push(("PEERMON_SSH".into(), "true".into()));

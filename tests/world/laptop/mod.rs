@@ -41,7 +41,7 @@ eventually all_closed
 }
 
 #[test]
-fn relay_passes_half_close() {
+fn relay_forwards_tcp_half_close() {
     run(r#"
 on node1 python3 -c '
 import socket, time
@@ -76,7 +76,7 @@ same "$(</tmp/lab/stderr.log)" ''
 }
 
 #[test]
-fn keeps_host_until_drained_or_expired() {
+fn chosen_host_is_reused_until_drained_or_expired() {
     run(r#"
 set_up_alias --where 'load < 50 && (!(load > 50) || label.note == "5% $off")'
 ssh -fNM -S master lab
@@ -216,7 +216,7 @@ same "$(gate ssh-config keys | grep -v ^@)" "lab $(host_key node2) node2"
 }
 
 #[test]
-fn options_are_passed_or_rejected() {
+fn connect_command_forwards_or_rejects_each_option() {
     run(r#"
 eventually matches 'gpus_free == 1'
 set_up_alias --gpu 24G --cores 2 --mem-free 1.5G --max-age 1m --min 1 --seed 3 --policy cpu --cpu-delta 0.5 --exclude-self
@@ -246,7 +246,7 @@ exits 1 'ssh -G' gate ssh-config keys
 }
 
 #[test]
-fn installed_alias_is_sticky() {
+fn installed_ssh_alias_keeps_choosing_same_host() {
     run(r#"
 cp ~/.ssh/id_ed25519 $GATE_HOME/.ssh
 gate ssh-config install -p 7 --sticky --name any --random

@@ -32,7 +32,7 @@ fn users_on_same_hosts_get_separate_networks() {
 }
 
 #[test]
-fn down_identifies_daemon_by_pid_and_start_time() {
+fn down_command_identifies_daemon_by_pid_and_start_time() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     lab.stdout_as("ada", "peermon net up node1");
     // Start an unrelated daemon of the same user and executable, and simulate reuse of the recorded PID.

@@ -15,7 +15,7 @@ fn list_files(lab: &SshLab, host: usize, dir: &str) -> String {
 }
 
 #[test]
-fn up_deploys_and_starts_daemon_on_every_host() {
+fn up_command_deploys_and_starts_daemon_on_every_host() {
     let Some(lab) = SshLab::new(3, Homes::Separate) else { return };
     assert!(lab.run_as("ada", "echo ls | sftp -b - node1").code != Some(0), "sftp must be unavailable");
     let up = lab.run_as("ada", "peermon net up node1 node2 node3");
@@ -53,7 +53,7 @@ fn up_deploys_and_starts_daemon_on_every_host() {
 }
 
 #[test]
-fn up_and_down_are_idempotent() {
+fn up_and_down_commands_are_idempotent() {
     let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
     lab.stdout_as("ada", "peermon net up node1 node2");
     let state = |host| {
@@ -107,7 +107,7 @@ fn fake_version(lab: &SshLab, host: usize, version: &str) {
 }
 
 #[test]
-fn up_replaces_older_versions_but_not_newer() {
+fn up_command_replaces_older_versions_but_not_newer() {
     [Homes::Separate, Homes::Shared].into_iter().for_each(check_replaced);
 }
 
@@ -227,7 +227,7 @@ fn adding_and_removing_hosts_restarts_no_daemon() {
 }
 
 #[test]
-fn port_flags_move_running_daemons() {
+fn port_flags_move_running_daemons_to_new_ports() {
     let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
     lab.stdout_as("ada", "peermon net up node1 node2");
     lab.stdout_as("ada", "peermon net up -p 4000 -l 4002");
@@ -263,7 +263,7 @@ fn lost_key_is_replaced_without_restart() {
 }
 
 #[test]
-fn finds_daemon_after_its_record_is_deleted() {
+fn daemon_is_found_after_its_state_file_is_deleted() {
     let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
     lab.stdout_as("ada", "peermon net up node1 node2");
     let before = lab.daemons(1, "ada");

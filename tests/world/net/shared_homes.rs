@@ -35,7 +35,7 @@ fn shared_home_has_one_executable_and_one_key() {
 }
 
 #[test]
-fn concurrent_up_starts_one_daemon_per_host() {
+fn concurrent_up_commands_start_one_daemon_per_host() {
     let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
     // Put the executable in the shared home, so that the hosts can run it too.
     lab.stdout_as("ada", "cd; mkdir bin; cp /mnt/peermon bin/peermon");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use peermon::facts::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX};
 use peermon::model::{HostView, NodeId, Timestamp};
 use peermon::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId, decay};
-use peermon::scheduler::placement::{ClassicKey, Criteria, Policy, rank};
+use peermon::scheduler::placement::{ClassicPolicySortKey, Policy, SelectionCriteria, rank};
 
 use crate::rows::host_with_load;
 
@@ -22,7 +22,7 @@ pub const PROPAGATION_DELAY: Duration = Duration::from_millis(250);
 /// The user who reports false placements, and is not among those who choose.
 const DISHONEST_USER: UserId = UserId(USERS);
 
-const BALANCED: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
+const BALANCED: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
 
 /// How a user's host is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub fn place_users(
         let tie_seed = seed << 32 | u64::from(user);
         // The most that one member can report, given the limits on placements in `facts`.
         let false_placements: BTreeMap<NodeId, f64> = if strategy == Strategy::WithDishonestPeer {
-            let best = rank(&hosts, &Criteria::any_host(BALANCED), tie_seed);
+            let best = rank(&hosts, &SelectionCriteria::any_host(BALANCED), tie_seed);
             best.best(PLACEMENT_TARGETS_MAX)
                 .iter()
                 .map(|host| (host.id, f64::from(PLACED_JOBS_MAX) / PLACEMENT_TARGETS_MAX as f64))
@@ -118,10 +118,10 @@ pub fn place_users(
         };
         update_pending(&mut hosts, &pending);
         if strategy == Strategy::WithDishonestUser {
-            let best = rank(&hosts, &Criteria::any_host(BALANCED), tie_seed).eligible[0].host;
+            let best = rank(&hosts, &SelectionCriteria::any_host(BALANCED), tie_seed).eligible[0].host;
             let false_placement = PlacedJobs { id: best.id, count: u32::MAX, cores: best.cores };
             let client = ClientProcess { user: DISHONEST_USER, process: user.into() };
-            pending.place(now, client, [false_placement]).expect("each report comes from a new process");
+            pending.record_placements(now, client, [false_placement]).expect("each report comes from a new process");
             update_pending(&mut hosts, &pending);
         }
         let policy = match strategy {
@@ -132,11 +132,11 @@ pub fn place_users(
             | Strategy::GossipingDaemons
             | Strategy::WithDishonestPeer => BALANCED,
             Strategy::Classic => {
-                Policy::Classic { key: ClassicKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB }
+                Policy::Classic { key: ClassicPolicySortKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB }
             }
             Strategy::Uniform => Policy::Random,
         };
-        let best = rank(&hosts, &Criteria::any_host(policy), tie_seed).eligible[0].host.clone();
+        let best = rank(&hosts, &SelectionCriteria::any_host(policy), tie_seed).eligible[0].host.clone();
         let placed_count = users_per_host.entry(best.id).or_default();
         let actual = HostView { pending_hundredths: *placed_count * 100, ..best.clone() };
         cost += BALANCED.cost(&actual).total();
@@ -144,7 +144,7 @@ pub fn place_users(
         placements.push((now, best.id));
         let placed = PlacedJobs { id: best.id, count: 1, cores: best.cores };
         let client = ClientProcess { user: UserId(user), process: 1 };
-        pending.place(now, client, [placed]).expect("each user is a separate client");
+        pending.record_placements(now, client, [placed]).expect("each user is a separate client");
     }
     (cost, users_per_host)
 }

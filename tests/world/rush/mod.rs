@@ -20,7 +20,7 @@ fn one_daemon_places_users_almost_optimally() {
 }
 
 #[test]
-fn dishonest_user_adds_at_most_ten_percent_cost() {
+fn fake_placements_by_user_add_at_most_10_percent_cost() {
     let mut ratio_sum = 0.0;
     for seed in SEEDS {
         let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::WithDishonestUser, seed));
@@ -47,7 +47,7 @@ fn logins_on_dishonest_host(strategy: Strategy, cores: u32, memory: u32, peer_me
 }
 
 #[test]
-fn host_with_inflated_cores_gets_bounded_share() {
+fn host_overstating_cores_gets_bounded_share_of_users() {
     // Its share is 64 of 304 cores, or 8.4 logins.
     for strategy in [Strategy::OneDaemon, Strategy::IsolatedDaemons] {
         for (cores, memory, peer_memory) in [(65_536, 64, 64), (u32::MAX, 1 << 20, 64), (65_536, 1 << 20, 8)] {
@@ -67,7 +67,7 @@ fn classic_policy_sends_most_users_to_one_host() {
 }
 
 #[test]
-fn gossiping_daemons_cost_within_20_percent_of_optimal() {
+fn placement_with_gossip_is_within_20_percent_of_optimal() {
     let (mut ratio_sum, mut worst_peak_ratio) = (0.0, 0.0_f64);
     for seed in SEEDS {
         let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::GossipingDaemons, seed));
@@ -80,7 +80,7 @@ fn gossiping_daemons_cost_within_20_percent_of_optimal() {
 }
 
 #[test]
-fn dishonest_peer_adds_at_most_ten_percent_cost() {
+fn fake_placements_by_peer_add_at_most_10_percent_cost() {
     let mean = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
     let (honest, with_dishonest_peer) = (mean(Strategy::GossipingDaemons), mean(Strategy::WithDishonestPeer));
     assert!(with_dishonest_peer <= honest * 1.1, "{}", with_dishonest_peer / honest);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use peermon::cluster::history::{History, STEP};
+use peermon::cluster::history::{History, STEP_DURATION};
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::Value;
 
@@ -48,8 +48,8 @@ fn daemon() -> FakeDaemon {
     let start = Timestamp::from_micros(0);
     let mut history = History::new(start, 24, false);
     history.record(start, [host("expired")].into_iter());
-    history.record(start.after(STEP), [HostView { state: HostState::Dead, ..host("expired") }].into_iter());
-    let state = (table(troubled_lab::hosts()), history, start.after(STEP));
+    history.record(start.after(STEP_DURATION), [HostView { state: HostState::Dead, ..host("expired") }].into_iter());
+    let state = (table(troubled_lab::hosts()), history, start.after(STEP_DURATION));
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new(state)))
 }
 

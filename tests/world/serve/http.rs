@@ -102,7 +102,7 @@ fn assets_are_served_and_small() {
 }
 
 #[test]
-fn discovery_and_agent_work_when_most_hosts_have_left() {
+fn service_discovery_and_haproxy_agent_survive_departures() {
     let mut hosts = vec![host_with_load("a", 1.0, 4, 8), HostView { not_offered: true, ..host("b") }];
     hosts.extend(["c", "d", "e"].map(|name| HostView { state: HostState::Left, ..host(name) }));
     let (daemon, agent_port) = (FakeDaemon::with_hosts(hosts), free_port());
@@ -113,7 +113,7 @@ fn discovery_and_agent_work_when_most_hosts_have_left() {
 }
 
 #[test]
-fn names_match_without_domain_or_case() {
+fn host_names_match_ignoring_domain_and_case() {
     let hosts = ["gpu7.a.edu", "n1.a.edu", "n1.b.edu"].map(|name| host_with_load(name, 1.0, 4, 8));
     let (daemon, agent_port) = (FakeDaemon::with_hosts(hosts.to_vec()), free_port());
     let server = Server::start(&daemon, &format!("--haproxy-agent {agent_port}"));
@@ -222,7 +222,7 @@ fn seat_plan_accepts_spreadsheet_export() {
 }
 
 #[test]
-fn duplicate_names_get_distinct_series() {
+fn duplicate_host_names_get_distinct_metric_series() {
     let daemon = FakeDaemon::with_hosts(vec![host("a"), HostView { name: host("a").name, ..host("b") }, host("c")]);
     let metrics = Server::start(&daemon, "").get("/metrics?all=1");
     for id in [host("a").id, host("b").id] {
@@ -232,7 +232,7 @@ fn duplicate_names_get_distinct_series() {
 }
 
 #[test]
-fn allowlist_applies_to_http_and_agent() {
+fn allowlist_applies_to_http_and_haproxy_agent() {
     if crate::skip::unless_installed(&["/usr/bin/curl"]) {
         return;
     }

@@ -30,7 +30,7 @@ pub(crate) fn wait_for_members(
             None => Err(AgentError::new("linger", "the daemon was killed when its login session ended")),
         }
     };
-    let missing = poll_until_complete(poll, timeout)?;
+    let missing = poll_until_no_member_missing(poll, timeout)?;
     let mut query = host_dirs.command(host_dirs.data_dir.executable());
     query.args(["query", "--all", "--output", "table", "-p", &port.to_string()]);
     let table = query.output().map(|output| output.stdout).unwrap_or_default();
@@ -38,19 +38,19 @@ pub(crate) fn wait_for_members(
 }
 
 /// Polls until no member is missing or the timeout expires. If a poll fails, the previous result stands.
-fn poll_until_complete<E: Display>(
+fn poll_until_no_member_missing<E: Display>(
     mut poll: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
     timeout: Duration,
 ) -> Result<Vec<NamedHost>, AgentError> {
     let start = Instant::now();
-    let mut last_missing = None;
+    let mut last_missing_members = None;
     loop {
         let result = poll()?;
         let is_timed_out = start.elapsed() >= timeout;
-        match (result, last_missing) {
+        match (result, last_missing_members) {
             (Ok(missing), _) | (Err(_), Some(missing)) if is_timed_out || missing.is_empty() => return Ok(missing),
             (Err(error), None) if is_timed_out => return Err(AgentError::new("daemon", error)),
-            (result, previous) => last_missing = result.ok().or(previous),
+            (result, previous) => last_missing_members = result.ok().or(previous),
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -69,12 +69,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failed_poll_keeps_previous_result() {
+    fn failed_poll_keeps_previous_missing_members() {
         let unreachable_hosts = vec![NamedHost { name: "node2".into(), address: "10.9.0.2".into() }];
         let mut responses = vec![Err("busy"), Ok(unreachable_hosts.clone()), Err("busy")].into_iter();
-        let missing = poll_until_complete(|| Ok(responses.next().unwrap_or(Err("busy"))), POLL_INTERVAL * 4).unwrap();
+        let missing =
+            poll_until_no_member_missing(|| Ok(responses.next().unwrap_or(Err("busy"))), POLL_INTERVAL * 4).unwrap();
         assert_eq!(missing, unreachable_hosts);
-        assert_eq!(poll_until_complete(|| Ok(Err("busy")), POLL_INTERVAL).unwrap_err().1, "busy");
-        assert_eq!(poll_until_complete(|| Ok(Ok::<_, String>(Vec::new())), Duration::MAX).unwrap(), []);
+        assert_eq!(poll_until_no_member_missing(|| Ok(Err("busy")), POLL_INTERVAL).unwrap_err().1, "busy");
+        assert_eq!(poll_until_no_member_missing(|| Ok(Ok::<_, String>(Vec::new())), Duration::MAX).unwrap(), []);
     }
 }

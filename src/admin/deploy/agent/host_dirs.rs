@@ -15,7 +15,7 @@ use crate::admin::deploy::protocol::DeployedDaemon;
 use crate::admin::deploy::store::DataDir;
 use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port};
 use crate::config::Environment;
-use crate::config::deployment::RECORD_FILE;
+use crate::config::deployment::PID_AND_PORTS_FILE;
 use crate::config::paths::RuntimeDirs;
 use crate::model::DaemonStatus;
 use crate::os::fs::{atomic_file, lock};
@@ -50,32 +50,32 @@ impl HostDirs {
     }
 
     /// Existing files named `name` in runtime directories that this user owns. Another user may own the one in `/tmp`.
-    pub fn owned_files(&self, name: String) -> impl Iterator<Item = PathBuf> {
+    pub fn find_owned_runtime_files(&self, name: String) -> impl Iterator<Item = PathBuf> {
         let owned_dirs = self.runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir));
         owned_dirs.map(move |dir| dir.join(&name)).filter(|path| path.exists())
     }
 
-    fn record_file(&self) -> Option<PathBuf> {
-        self.owned_files(RECORD_FILE.to_owned()).next()
+    fn daemon_record_file(&self) -> Option<PathBuf> {
+        self.find_owned_runtime_files(PID_AND_PORTS_FILE.to_owned()).next()
     }
 
     /// The stored record, which may be stale.
     pub fn record(&self) -> Option<DaemonRecord> {
-        fs::read_to_string(self.record_file()?).ok().and_then(|line| DaemonRecord::parse(&line))
+        fs::read_to_string(self.daemon_record_file()?).ok().and_then(|line| DaemonRecord::parse(&line))
     }
 
     /// The deployed daemon, if it is running.
     pub fn running_daemon(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
         match self.record() {
             Some(record) => Some(record).filter(DaemonRecord::is_alive),
-            None if self.record_file().is_some() => None,
-            None => self.recover_record(client_port?),
+            None if self.daemon_record_file().is_some() => None,
+            None => self.recover_daemon_record(client_port?),
         }
     }
 
     /// Rebuilds a record that a tmp cleaner removed. The daemon must answer on a socket in one of this user's
     /// directories and run the deployed executable.
-    fn recover_record(&self, client_port: Port) -> Option<DaemonRecord> {
+    fn recover_daemon_record(&self, client_port: Port) -> Option<DaemonRecord> {
         let status = self
             .sockets(client_port)
             .find_map(|socket| fetch_status(&DaemonSelector::At(DaemonLocation::Socket(socket))).ok())?;
@@ -86,7 +86,7 @@ impl HostDirs {
     }
 
     fn sockets(&self, client_port: Port) -> impl Iterator<Item = PathBuf> {
-        self.owned_files(format!("{client_port}.sock"))
+        self.find_owned_runtime_files(format!("{client_port}.sock"))
     }
 
     /// Whether `pid` runs the deployed executable, even if that has since been replaced.
@@ -97,11 +97,11 @@ impl HostDirs {
     }
 
     /// Stores the record next to the daemon's socket.
-    pub fn save_record(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
-        let sibling = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.record_file());
-        let sibling =
-            sibling.ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
-        write_if_changed(&sibling.with_file_name(RECORD_FILE), &format!("{daemon}\n"))
+    pub fn save_daemon_record(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
+        let sibling_file = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.daemon_record_file());
+        let sibling_file =
+            sibling_file.ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
+        write_if_changed(&sibling_file.with_file_name(PID_AND_PORTS_FILE), &format!("{daemon}\n"))
     }
 
     /// Queries the status of the daemon on `client_port`.
@@ -126,7 +126,7 @@ impl HostDirs {
                     let _ = fs::remove_file(path_with_extension(extension));
                 }
             }
-            let _ = fs::remove_file(dir.join(RECORD_FILE));
+            let _ = fs::remove_file(dir.join(PID_AND_PORTS_FILE));
             let _ = fs::remove_dir(dir);
             // Remove the parent directories too, unless other hosts with the same home use them.
             if let Some(parent) = dir.parent().filter(|parent| parent.ends_with("peermon")) {

@@ -78,7 +78,7 @@ fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentRe
             AgentReply::Ended(live_record.is_some())
         }
         AgentRequest::Purge => {
-            host_dirs.data_dir.purge_host();
+            host_dirs.data_dir.purge_host_files();
             AgentReply::Purged
         }
     })

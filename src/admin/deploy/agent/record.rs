@@ -29,7 +29,7 @@ pub(crate) struct DaemonRecord {
 impl DaemonRecord {
     /// Returns `None` if the process does not exist.
     pub fn from_pid(pid: u32, daemon: DeployedDaemon) -> Option<Self> {
-        Some(Self { process: ProcessIdentity::of(pid)?, pid_namespace: pid_namespace_id().ok()?, daemon })
+        Some(Self { process: ProcessIdentity::from_pid(pid)?, pid_namespace: pid_namespace_id().ok()?, daemon })
     }
 
     /// Parses the stored line.
@@ -70,9 +70,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_round_trips_and_detects_pid_reuse() {
+    fn daemon_record_round_trips_and_detects_pid_reuse() {
         let pid = std::process::id();
-        let start_time = ProcessIdentity::of(pid).unwrap().start_time;
+        let start_time = ProcessIdentity::from_pid(pid).unwrap().start_time;
         let line = format!("{pid} {start_time} {} 2.0.0 13000 13002 ab", pid_namespace_id().unwrap());
         let record = DaemonRecord::parse(&format!("{line}\n")).unwrap();
         assert_eq!(
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_record_with_invalid_ports() {
+    fn daemon_record_with_invalid_ports_is_rejected() {
         let parse = |rest: &str| DaemonRecord::parse(&format!("77 1 boot {rest}"));
         assert_eq!(parse("2.0.0 13000 13002 ab").map(|record| record.daemon.ports.gossip.next_port()), Some(13_001));
         for fields in ["2.0.0 65535 13002 ab", "2.0.0 13000 0", "2.0.0 13000", "2.0.0 99999 1", ""] {

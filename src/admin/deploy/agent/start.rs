@@ -37,7 +37,7 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
         Some(record) if matches_desired(&record) => {
             if record.daemon.files != desired.files {
                 record.signal(Signal::SIGHUP);
-                host_dirs.save_record(&DaemonRecord { daemon: desired, ..record })?;
+                host_dirs.save_daemon_record(&DaemonRecord { daemon: desired, ..record })?;
             }
         }
         outdated => {
@@ -60,7 +60,7 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
 /// later.
 fn launch(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentError> {
     let (port, client_port) = (desired.ports.gossip.to_string(), desired.ports.client.to_string());
-    let output = logout_safe_command(host_dirs)?
+    let output = command_surviving_logout(host_dirs)?
         .args(["daemon", "-u", "--detach", "-p", &port, "-l", &client_port])
         .output()
         .map_err(|error| AgentError::new("daemon", error))?;
@@ -69,7 +69,7 @@ fn launch(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentErr
     }
     let reported_pid = host_dirs.query_status(desired.ports.client).map(|status| status.pid);
     let pid_file_text =
-        host_dirs.owned_files(format!("{client_port}.pid")).find_map(|path| fs::read_to_string(path).ok());
+        host_dirs.find_owned_runtime_files(format!("{client_port}.pid")).find_map(|path| fs::read_to_string(path).ok());
     let pid_file_text = pid_file_text.unwrap_or_default();
     let known_pid = reported_pid
         .as_ref()
@@ -80,7 +80,7 @@ fn launch(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentErr
     let save_result = match (&record, reported_pid) {
         (_, Err(error)) => Err(AgentError::new("daemon", error)),
         (None, Ok(_)) => Err(AgentError::new("daemon", "the daemon exited immediately")),
-        (Some(record), Ok(_)) => host_dirs.save_record(record),
+        (Some(record), Ok(_)) => host_dirs.save_daemon_record(record),
     };
     if let (Err(_), Some(record)) = (&save_result, &record) {
         record.signal(Signal::SIGTERM);
@@ -89,7 +89,7 @@ fn launch(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentErr
 }
 
 /// A command that runs the executable so that it survives logout.
-fn logout_safe_command(host_dirs: &HostDirs) -> Result<Command, AgentError> {
+fn command_surviving_logout(host_dirs: &HostDirs) -> Result<Command, AgentError> {
     match LogoutPolicy::detect() {
         LogoutPolicy::Survives => Ok(host_dirs.command(host_dirs.data_dir.executable())),
         LogoutPolicy::SurvivesUnderManager => {

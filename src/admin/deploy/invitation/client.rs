@@ -12,22 +12,22 @@ use crate::config::seeds::HostAddress;
 use crate::os::{entropy, shell};
 
 /// Pairs with `inviter`. Returns the ticket and the connection, which stays open for the confirmation.
-pub(crate) fn fetch(
+pub(crate) fn fetch_join_ticket(
     inviter: &HostAddress,
     code: &JoinCode,
 ) -> Result<(Connection, Paired, JoinTicket, SocketAddr), Failure> {
     let (stream, peer_address) = connect(inviter)?;
     let mut connection = Connection::new(stream);
-    let no_invitation = |error: io::Error| {
+    let no_invitation_failure = |error: io::Error| {
         let hint = "check that peermon invite is running on that host, and use the port that it printed";
         Failure::new(Exit::Network, format_args!("no invitation at {inviter} ({error})"), hint)
     };
     let (pairing, greeting) = Pairing::start(PairingRole::Joiner, code, entropy::system_rng());
-    connection.send(&greeting).map_err(no_invitation)?;
-    let session = pairing.finish(&connection.receive().map_err(no_invitation)?).map_err(|error| {
+    connection.send(&greeting).map_err(no_invitation_failure)?;
+    let session = pairing.finish(&connection.receive().map_err(no_invitation_failure)?).map_err(|error| {
         let hint = match error {
             PairingError::Greeting => "check the port, and compare peermon --version on both hosts",
-            PairingError::Element => REJECTED_HINT,
+            PairingError::Element => REJECTED_CODE_HINT,
         };
         Failure::new(Exit::Refused, format_args!("{inviter}: {error}"), hint)
     })?;
@@ -35,12 +35,12 @@ pub(crate) fn fetch(
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
             Failure::new(Exit::Network, format_args!("{inviter} stopped responding"), "try again with a new code")
         }
-        _ => Failure::new(Exit::Refused, format_args!("{inviter} rejected the code"), REJECTED_HINT),
+        _ => Failure::new(Exit::Refused, format_args!("{inviter} rejected the code"), REJECTED_CODE_HINT),
     };
     connection.send(&session.proof()).map_err(to_failure)?;
     if !session.verify_proof(&connection.receive().map_err(to_failure)?) {
         let message = format!("{inviter} could not prove that it knows the code");
-        return Err(Failure::new(Exit::Refused, message, REJECTED_HINT));
+        return Err(Failure::new(Exit::Refused, message, REJECTED_CODE_HINT));
     }
     let ticket = connection.receive_encrypted(&session).map_err(to_failure)?;
     let ticket = serde_json::from_slice(&ticket).map_err(|_| {
@@ -54,7 +54,7 @@ pub(crate) fn fetch(
 }
 
 /// The hint for a well-formed code that fails authentication.
-const REJECTED_HINT: &str = "check that the code is current and unused; if it is, the connection may have been intercepted, so copy the key \
+const REJECTED_CODE_HINT: &str = "check that the code is current and unused; if it is, the connection may have been intercepted, so copy the key \
  file with scp instead";
 
 fn connect(inviter: &HostAddress) -> Result<(TcpStream, SocketAddr), Failure> {

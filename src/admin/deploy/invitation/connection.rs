@@ -12,7 +12,7 @@ use crate::os::clock;
 pub(crate) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Largest encrypted message. Four keys, five seeds and a name need less than 1 KiB.
-const SEALED_MAX: usize = 4 << 10;
+const CIPHERTEXT_BYTES_MAX: usize = 4 << 10;
 
 /// A TCP stream with an overall deadline.
 pub(crate) struct Connection {
@@ -40,20 +40,20 @@ impl Connection {
 
     /// Sends an encrypted message.
     pub fn send_encrypted(&mut self, session: &Paired, plaintext: &[u8]) -> io::Result<()> {
-        let sealed = session.seal(plaintext);
-        let len = u16::try_from(sealed.len()).map_err(io::Error::other)?;
-        self.send(&[&len.to_be_bytes()[..], &sealed].concat())
+        let ciphertext = session.seal(plaintext);
+        let len = u16::try_from(ciphertext.len()).map_err(io::Error::other)?;
+        self.send(&[&len.to_be_bytes()[..], &ciphertext].concat())
     }
 
     /// Receives and decrypts a message.
     pub fn receive_encrypted(&mut self, session: &Paired) -> io::Result<Vec<u8>> {
         let len = usize::from(u16::from_be_bytes(self.receive()?));
-        if len > SEALED_MAX {
+        if len > CIPHERTEXT_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let mut sealed = vec![0; len];
-        self.read_exact(&mut sealed)?;
-        session.open(&sealed).ok_or(io::ErrorKind::InvalidData.into())
+        let mut ciphertext = vec![0; len];
+        self.read_exact(&mut ciphertext)?;
+        session.open(&ciphertext).ok_or(io::ErrorKind::InvalidData.into())
     }
 
     fn read_exact(&mut self, mut bytes: &mut [u8]) -> io::Result<()> {

@@ -16,7 +16,7 @@ use crate::model::{HostName, Timestamp};
 use crate::os::{clock, entropy};
 
 /// Wrong codes that cancel the invitation: enough for typos, too few for brute force.
-pub(crate) const GUESSES_MAX: u32 = 3;
+pub(crate) const WRONG_JOIN_CODES_MAX: u32 = 3;
 
 /// Maximum concurrent connections. A legitimate client finishes in milliseconds.
 const CONNECTIONS_MAX: usize = 16;
@@ -40,17 +40,17 @@ pub(crate) struct Invitation<'a> {
 
 /// Counts of the attempts so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Attempts {
+pub(crate) struct JoinAttemptCounts {
     /// Clients that received the key.
-    pub admitted: u32,
+    pub admitted_clients: u32,
     /// Clients that used a wrong code.
-    pub wrong_guesses: u32,
+    pub wrong_code_count: u32,
     /// Admitted clients that are still connected.
-    in_progress: u32,
+    attempts_in_progress: u32,
 }
 
 /// A connected client.
-struct Client<'scope> {
+struct ConnectedClient<'scope> {
     network: IpAddr,
     stream: TcpStream,
     thread: ScopedJoinHandle<'scope, ()>,
@@ -58,10 +58,10 @@ struct Client<'scope> {
 
 impl Invitation<'_> {
     /// Serves until the invitation is used up, expires or is cancelled.
-    pub fn serve(&self, listener: &TcpListener) -> Attempts {
-        let attempts = &Mutex::new(Attempts::default());
+    pub fn serve(&self, listener: &TcpListener) -> JoinAttemptCounts {
+        let attempts = &Mutex::new(JoinAttemptCounts::default());
         thread::scope(|scope| {
-            let mut clients: Vec<Client<'_>> = Vec::new();
+            let mut clients: Vec<ConnectedClient<'_>> = Vec::new();
             while !self.is_finished(*lock(attempts)) {
                 clients.retain(|client| !client.thread.is_finished());
                 if !has_pending_connection(listener) {
@@ -72,12 +72,12 @@ impl Invitation<'_> {
                     thread::sleep(ERROR_BACKOFF);
                     continue;
                 };
-                evict_if_full(&mut clients);
+                evict_client_if_full(&mut clients);
                 let peer = peer.ip().to_canonical();
                 // Ignore clients that disconnect or speak another protocol.
                 let worker = move || drop(self.handle_client(worker_stream, peer, attempts));
                 match thread::Builder::new().spawn_scoped(scope, worker) {
-                    Ok(thread) => clients.push(Client { network: network_of(peer), stream, thread }),
+                    Ok(thread) => clients.push(ConnectedClient { network: source_network_of(peer), stream, thread }),
                     // Out of threads: drop the connection and let the client retry.
                     Err(_) => thread::sleep(ERROR_BACKOFF),
                 }
@@ -89,14 +89,14 @@ impl Invitation<'_> {
         *lock(attempts)
     }
 
-    fn is_finished(&self, attempts: Attempts) -> bool {
-        let is_closed = attempts.admitted == self.max_uses
-            || attempts.wrong_guesses == GUESSES_MAX
+    fn is_finished(&self, attempts: JoinAttemptCounts) -> bool {
+        let is_closed = attempts.admitted_clients == self.max_uses
+            || attempts.wrong_code_count == WRONG_JOIN_CODES_MAX
             || clock::now() >= self.expires_at;
-        is_closed && attempts.in_progress == 0
+        is_closed && attempts.attempts_in_progress == 0
     }
 
-    fn handle_client(&self, stream: TcpStream, peer: IpAddr, attempts: &Mutex<Attempts>) -> io::Result<()> {
+    fn handle_client(&self, stream: TcpStream, peer: IpAddr, attempts: &Mutex<JoinAttemptCounts>) -> io::Result<()> {
         let mut connection = Connection::new(stream);
         // Do no cryptographic work until the client has sent something.
         let greeting = connection.receive()?;
@@ -120,32 +120,32 @@ impl Invitation<'_> {
             Some(name) => format!("{name} ({peer}) has joined\n"),
             None => format!("{peer} was sent the key but did not confirm\n"),
         });
-        lock(attempts).in_progress -= 1;
+        lock(attempts).attempts_in_progress -= 1;
         Ok(())
     }
 
     /// Decides whether the client gets the key. Deciding and counting under one lock limits concurrent guesses too.
-    fn admit(&self, is_code_valid: bool, peer: IpAddr, attempts: &Mutex<Attempts>) -> bool {
+    fn admit(&self, is_code_valid: bool, peer: IpAddr, attempts: &Mutex<JoinAttemptCounts>) -> bool {
         let mut attempts = lock(attempts);
-        if attempts.admitted == self.max_uses
-            || attempts.wrong_guesses == GUESSES_MAX
+        if attempts.admitted_clients == self.max_uses
+            || attempts.wrong_code_count == WRONG_JOIN_CODES_MAX
             || clock::now() >= self.expires_at
         {
             return false;
         }
         if is_code_valid {
-            attempts.admitted += 1;
-            attempts.in_progress += 1;
+            attempts.admitted_clients += 1;
+            attempts.attempts_in_progress += 1;
         } else {
-            attempts.wrong_guesses += 1;
-            let remaining = GUESSES_MAX - attempts.wrong_guesses;
+            attempts.wrong_code_count += 1;
+            let remaining = WRONG_JOIN_CODES_MAX - attempts.wrong_code_count;
             self.console.warn(format_args!("wrong code from {peer} (attempts left: {remaining})"));
         }
         is_code_valid
     }
 }
 
-fn lock(attempts: &Mutex<Attempts>) -> MutexGuard<'_, Attempts> {
+fn lock(attempts: &Mutex<JoinAttemptCounts>) -> MutexGuard<'_, JoinAttemptCounts> {
     attempts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -155,7 +155,7 @@ fn has_pending_connection(listener: &TcpListener) -> bool {
 }
 
 /// Frees a slot if necessary. A source that opens many connections evicts only its own.
-fn evict_if_full(clients: &mut Vec<Client<'_>>) {
+fn evict_client_if_full(clients: &mut Vec<ConnectedClient<'_>>) {
     if clients.len() >= CONNECTIONS_MAX {
         let networks: Vec<IpAddr> = clients.iter().map(|client| client.network).collect();
         let _ = clients.remove(eviction_candidate(&networks)).stream.shutdown(Shutdown::Both);
@@ -169,7 +169,7 @@ fn eviction_candidate(networks: &[IpAddr]) -> usize {
 }
 
 /// Groups IPv6 addresses by /64, because one host can use a whole prefix.
-fn network_of(address: IpAddr) -> IpAddr {
+fn source_network_of(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
         IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into(),
@@ -181,13 +181,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn evicts_oldest_connection_of_busiest_source() {
+    fn oldest_connection_of_busiest_network_is_evicted() {
         for (addresses, expected) in [
             (&["10.0.0.1", "10.0.0.2", "10.0.0.3"][..], 0),
             (&["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.2"], 1),
             (&["10.0.0.1", "2001:db8::1", "2001:db8::7:1", "2001:db8:1::1"], 1),
         ] {
-            let networks: Vec<IpAddr> = addresses.iter().map(|address| network_of(address.parse().unwrap())).collect();
+            let networks: Vec<IpAddr> =
+                addresses.iter().map(|address| source_network_of(address.parse().unwrap())).collect();
             assert_eq!(eviction_candidate(&networks), expected, "{addresses:?}");
         }
     }

@@ -2,7 +2,7 @@
 
 use super::{HOST_STATES, Metric, Sample, info, labels};
 use crate::facts::{
-    CustomValue, Gpus, HostFlags, Presence, Pressure, Problem, custom_error_of, custom_facts_of, disk_space_of,
+    CustomValue, Gpus, HostFlags, Pressure, Problem, UserPresence, custom_error_of, custom_facts_of, disk_space_of,
     drain_of, physical_cores, recent_load,
 };
 
@@ -36,12 +36,12 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_users",
         help: "Number of logged-in users",
-        samples: |host| single_sample(Presence::from_host(host).map(|presence| presence.users)),
+        samples: |host| single_sample(UserPresence::from_host(host).map(|presence| presence.users)),
     },
     Metric {
         name: "peermon_console",
         help: "1 if the console is in use",
-        samples: |host| Presence::from_host(host).map_or_else(Vec::new, |presence| flag(presence.console)),
+        samples: |host| UserPresence::from_host(host).map_or_else(Vec::new, |presence| flag(presence.console)),
     },
     Metric {
         name: "peermon_gpus",
@@ -166,7 +166,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_user_info",
         help: "A logged-in user, if the host shares names",
-        samples: |host| Presence::names(host).iter().map(|name| info(&[("user", name)])).collect(),
+        samples: |host| UserPresence::names(host).iter().map(|name| info(&[("user", name)])).collect(),
     },
     Metric {
         name: "peermon_fact",

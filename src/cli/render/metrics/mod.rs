@@ -6,7 +6,7 @@ mod hosts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use super::one_line;
+use super::escape_to_one_line;
 use crate::model::{DaemonStatus, HostState, HostView};
 
 /// One sample: its labels and value.
@@ -35,7 +35,7 @@ fn all_metrics() -> impl Iterator<Item = &'static Metric> {
 
 /// Formats label names and their untrusted values.
 fn labels(pairs: &[(&str, &str)]) -> String {
-    let escape = |value: &str| one_line(value).replace('\\', "\\\\").replace('"', "\\\"");
+    let escape = |value: &str| escape_to_one_line(value).replace('\\', "\\\\").replace('"', "\\\"");
     pairs.iter().map(|(name, value)| format!("{name}=\"{}\"", escape(value))).collect::<Vec<_>>().join(",")
 }
 

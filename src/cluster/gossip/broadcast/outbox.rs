@@ -27,12 +27,12 @@ struct QueuedMessage {
 
 /// A FIFO queue that tracks its memory use.
 #[derive(Clone, Debug, Default)]
-struct Queue {
+struct MessageQueue {
     messages: VecDeque<QueuedMessage>,
     size_bytes: usize,
 }
 
-impl Queue {
+impl MessageQueue {
     fn push(&mut self, queued: QueuedMessage) {
         let size = queued.message.memory_usage();
         if self.size_bytes + size <= QUEUE_BYTES_MAX {
@@ -58,8 +58,8 @@ impl QueuedMessage {
 /// Messages waiting for the next burst.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
-    urgent: Queue,
-    routine: Queue,
+    urgent: MessageQueue,
+    routine: MessageQueue,
     /// Earliest time of the next burst.
     next_burst_at: Timestamp,
     first_enqueued_at: Timestamp,
@@ -91,7 +91,7 @@ impl Outbox {
     }
 
     /// Returns the next burst if it is due.
-    pub fn take_due(&mut self, now: Timestamp) -> Vec<(Destination, Message)> {
+    pub fn take_due_messages(&mut self, now: Timestamp) -> Vec<(Destination, Message)> {
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return Vec::new();
         }
@@ -133,7 +133,7 @@ mod tests {
             outbox.push(now, Urgency::Routine, destination, Message::Bundle { records: records.clone() });
         }
         for (delay, age) in [(Duration::ZERO, 30), (BURST_INTERVAL, 35)] {
-            let burst = outbox.take_due(now.after(delay));
+            let burst = outbox.take_due_messages(now.after(delay));
             assert_eq!(burst.len(), BURST_MESSAGES_MAX);
             for (_, message) in burst {
                 let Message::Bundle { records } = message else { panic!("{message:?}") };

@@ -12,20 +12,20 @@ use crate::model::{
 
 use super::outbox::Outbox;
 use super::relay_selector::RelaySelector;
-use crate::cluster::gossip::Mechanism;
-use crate::cluster::gossip::context::Context;
+use crate::cluster::gossip::ProtocolMechanism;
+use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::state::groups;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// A routine report is batched for T divided by this.
-const BATCH_DELAY_DIVISOR: u32 = 4;
+const BATCH_DELAYS_PER_INTERVAL: u32 = 4;
 
 /// Batching delay for urgent records, so that simultaneous events share a datagram.
 const URGENT_BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// Rate limit for urgent bundles, which bounds the cost of an update storm.
-const URGENT_BURST: u32 = 3;
+const URGENT_BUNDLE_BURST: u32 = 3;
 const URGENT_REFILL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Bundles of load reports alone have a lower rate, so that a cluster-wide job start leaves room for suspicions and
@@ -34,30 +34,30 @@ const LOAD_BUNDLE_REFILL_INTERVAL: Duration = Duration::from_millis(750);
 
 /// Per-origin limit on relayed urgent bytes: a 32 KiB burst, then 2 kB/s. Sending a metadata record to the largest
 /// group takes 23 kB.
-const ORIGIN_BURST: u32 = 32;
+const ORIGIN_BURST_TOKENS: u32 = 32;
 const ORIGIN_BYTES_PER_TOKEN: usize = 1_024;
 const ORIGIN_REFILL_INTERVAL: Duration = Duration::from_millis(512);
 
 /// Per-datagram overhead of IP, UDP and encryption.
-const DATAGRAM_OVERHEAD: usize = 80;
+const DATAGRAM_OVERHEAD_BYTES: usize = 80;
 
 /// Maximum number of rate-limited origins. More occur only in a cold start or with fake hosts.
-const ORIGINS_MAX: usize = 4_096;
+const RATE_LIMITED_ORIGINS_MAX: usize = 4_096;
 
 /// Capacity of the cache that deduplicates urgent records.
-const DEDUP_CACHE_MAX: usize = 8_192;
+const DEDUP_CACHE_ENTRIES_MAX: usize = 8_192;
 
 /// Lifetime of a cache entry. Duplicates arrive within a few seconds.
 const DEDUP_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// Transmissions of a departure or suspicion. With 10% loss and a tenth of the relays dead, one path fails a quarter of
 /// the time and all six once in 4,000. Digest sync repairs the rest.
-const TRANSMISSIONS: u8 = 6;
+const TRANSMISSIONS_PER_RECORD: u8 = 6;
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Without groups, this many peers forward urgent records to hosts that we cannot reach. The six transmissions of a
 /// suspicion then try many different paths.
-const RELAYS_FOR_UNREACHABLE: usize = 2;
+const RELAYS_TO_UNREACHABLE_HOSTS: usize = 2;
 
 /// A reference to a record, resolved at send time so that the latest version is sent. Reports and metadata sort first:
 /// suspicions can fill many datagrams, and a refutation must arrive within 0.7 s.
@@ -106,7 +106,7 @@ type DedupKey = (u8, u32, NodeId);
 
 /// What a relay needs to choose recipients and queue messages.
 #[derive(Debug)]
-pub(crate) struct Fanout<'a> {
+pub(crate) struct BroadcastSender<'a> {
     pub rng: &'a mut SeededRng,
     pub relay_selector: &'a RelaySelector,
     pub reachability: &'a Reachability,
@@ -121,11 +121,11 @@ pub(crate) struct Relay {
     routine_deadline: Option<Timestamp>,
     urgent_queue: BTreeMap<DedupKey, (RecordRef, u8)>,
     urgent_deadline: Option<Timestamp>,
-    urgent_limit: TokenBucket,
-    load_bundle_limit: TokenBucket,
+    urgent_rate_limit: TokenBucket,
+    load_bundle_rate_limit: TokenBucket,
     /// The latest relayed version of each topic, and when it was queued.
-    relayed: BTreeMap<DedupKey, (Version, Timestamp)>,
-    origin_limits: BTreeMap<NodeId, TokenBucket>,
+    relayed_versions: BTreeMap<DedupKey, (Version, Timestamp)>,
+    origin_rate_limits: BTreeMap<NodeId, TokenBucket>,
     /// Our pending retransmissions. They share one timer, so many crashes cost little more than one.
     retransmissions: Vec<Retransmission>,
     retransmit_deadline: Timestamp,
@@ -140,7 +140,7 @@ pub(crate) struct Relay {
 #[derive(Clone, Debug)]
 struct Retransmission {
     record_ref: RecordRef,
-    remaining: u8,
+    transmissions_left: u8,
 }
 
 impl Relay {
@@ -150,10 +150,10 @@ impl Relay {
             routine_deadline: None,
             urgent_queue: BTreeMap::new(),
             urgent_deadline: None,
-            urgent_limit: TokenBucket::new(now, URGENT_BURST, URGENT_REFILL_INTERVAL),
-            load_bundle_limit: TokenBucket::new(now, URGENT_BURST, LOAD_BUNDLE_REFILL_INTERVAL),
-            relayed: BTreeMap::new(),
-            origin_limits: BTreeMap::new(),
+            urgent_rate_limit: TokenBucket::new(now, URGENT_BUNDLE_BURST, URGENT_REFILL_INTERVAL),
+            load_bundle_rate_limit: TokenBucket::new(now, URGENT_BUNDLE_BURST, LOAD_BUNDLE_REFILL_INTERVAL),
+            relayed_versions: BTreeMap::new(),
+            origin_rate_limits: BTreeMap::new(),
             retransmissions: Vec::new(),
             retransmit_deadline: now,
             used_relays: Vec::new(),
@@ -168,28 +168,28 @@ impl Relay {
     }
 
     fn enqueue_routine(&mut self, id: NodeId, prefix_bits: u8, deadline: Timestamp) {
-        let queued_bits = self.routine_queue.entry(id).or_insert(prefix_bits);
-        *queued_bits = (*queued_bits).min(prefix_bits);
+        let queued_prefix_bits = self.routine_queue.entry(id).or_insert(prefix_bits);
+        *queued_prefix_bits = (*queued_prefix_bits).min(prefix_bits);
         self.routine_deadline = Some(self.routine_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
     /// Charges `bytes` to the rate limit of `origin`. Returns whether they are allowed.
-    fn try_charge_origin(&mut self, now: Timestamp, origin: NodeId, bytes: usize) -> bool {
-        if self.origin_limits.len() >= ORIGINS_MAX && !self.origin_limits.contains_key(&origin) {
-            self.origin_limits.retain(|_, rate_limit| !rate_limit.is_full(now));
-            if self.origin_limits.len() >= ORIGINS_MAX {
+    fn try_take_origin_tokens(&mut self, now: Timestamp, origin: NodeId, bytes: usize) -> bool {
+        if self.origin_rate_limits.len() >= RATE_LIMITED_ORIGINS_MAX && !self.origin_rate_limits.contains_key(&origin) {
+            self.origin_rate_limits.retain(|_, rate_limit| !rate_limit.is_full(now));
+            if self.origin_rate_limits.len() >= RATE_LIMITED_ORIGINS_MAX {
                 return false;
             }
         }
         let rate_limit = self
-            .origin_limits
+            .origin_rate_limits
             .entry(origin)
-            .or_insert_with(|| TokenBucket::new(now, ORIGIN_BURST, ORIGIN_REFILL_INTERVAL));
+            .or_insert_with(|| TokenBucket::new(now, ORIGIN_BURST_TOKENS, ORIGIN_REFILL_INTERVAL));
         rate_limit.try_take_many(now, u32::try_from(bytes.div_ceil(ORIGIN_BYTES_PER_TOKEN)).unwrap_or(u32::MAX))
     }
 
     fn was_relayed(&self, record_ref: RecordRef) -> bool {
-        self.relayed.get(&record_ref.dedup_key()).is_some_and(|(version, _)| *version >= record_ref.version)
+        self.relayed_versions.get(&record_ref.dedup_key()).is_some_and(|(version, _)| *version >= record_ref.version)
     }
 
     fn enqueue_urgent(&mut self, now: Timestamp, record_ref: RecordRef, prefix_bits: u8) {
@@ -197,41 +197,41 @@ impl Relay {
             return;
         }
         let key = record_ref.dedup_key();
-        if self.relayed.len() >= DEDUP_CACHE_MAX
-            && !self.relayed.contains_key(&key)
+        if self.relayed_versions.len() >= DEDUP_CACHE_ENTRIES_MAX
+            && !self.relayed_versions.contains_key(&key)
             && let Some((oldest, _)) = self
-                .relayed
+                .relayed_versions
                 .iter()
                 .min_by_key(|(_, (_, queued_at))| *queued_at)
                 .map(|(key, queued_at)| (*key, *queued_at))
         {
-            self.relayed.remove(&oldest);
+            self.relayed_versions.remove(&oldest);
         }
-        self.relayed.insert(key, (record_ref.version, now));
+        self.relayed_versions.insert(key, (record_ref.version, now));
         self.urgent_queue.insert(key, (record_ref, prefix_bits));
-        let deadline = now.after(URGENT_BATCH_DELAY).max(self.urgent_limit.ready_at());
+        let deadline = now.after(URGENT_BATCH_DELAY).max(self.urgent_rate_limit.next_token_time());
         self.urgent_deadline = Some(self.urgent_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
     /// Schedules `remaining` retransmissions without delaying those already pending.
-    fn schedule_retransmission(&mut self, now: Timestamp, record_ref: RecordRef, remaining: u8) {
+    fn schedule_retransmission(&mut self, now: Timestamp, record_ref: RecordRef, transmissions_left: u8) {
         if self.retransmissions.is_empty() {
             self.retransmit_deadline = now.after(RETRANSMIT_INTERVAL);
         }
         self.retransmissions.retain(|pending| pending.record_ref.dedup_key() != record_ref.dedup_key());
-        self.retransmissions.push(Retransmission { record_ref, remaining });
+        self.retransmissions.push(Retransmission { record_ref, transmissions_left });
     }
 
     /// Sends the local report to one relay in each group.
-    pub fn hand_over_report(&mut self, cx: &Context, fanout: &mut Fanout) {
+    pub fn send_report_to_relays(&mut self, cx: &GossipContext, fanout: &mut BroadcastSender) {
         self.last_report_relays.clear();
-        fanout.hand_over(
+        fanout.send_to_relays(
             cx,
             Urgency::Routine,
             &cx.roster.latest_records(cx.now, cx.local_id),
             &mut self.last_report_relays,
         );
-        if cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS {
+        if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
             self.enqueue_routine(
                 cx.local_id,
                 cx.live_set.prefix_bits,
@@ -241,7 +241,7 @@ impl Relay {
     }
 
     /// Broadcasts an urgent record. Departures and suspicions are retransmitted.
-    pub fn hand_over_urgent(&mut self, cx: &Context, record: &Record, fanout: &mut Fanout) {
+    pub fn send_urgent_to_relays(&mut self, cx: &GossipContext, record: &Record, fanout: &mut BroadcastSender) {
         let record_ref = RecordRef::from_record(record);
         let records = resolve_records(cx, record_ref);
         match record {
@@ -249,18 +249,18 @@ impl Relay {
                 if self.retransmissions.is_empty() {
                     self.used_relays.clear();
                 }
-                fanout.hand_over(cx, Urgency::Urgent, &records, &mut self.used_relays);
-                self.schedule_retransmission(cx.now, record_ref, TRANSMISSIONS - 1);
+                fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
+                self.schedule_retransmission(cx.now, record_ref, TRANSMISSIONS_PER_RECORD - 1);
             }
             Record::Report(_) | Record::Card(_) | Record::Unknown(_) => {
                 let mut relays = Vec::new();
-                fanout.hand_over(cx, Urgency::Urgent, &records, &mut relays);
+                fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
                 if let Record::Card(metadata) = record
-                    && cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS
+                    && cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS
                 {
                     if self.announced_session.replace(metadata.session) != Some(metadata.session) {
                         // Two relays corroborate a new session, so receivers need not validate its address.
-                        fanout.hand_over(cx, Urgency::Urgent, &records, &mut relays);
+                        fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
                     } else {
                         // Retransmit once: the change may be important, such as a drain.
                         if self.retransmissions.is_empty() {
@@ -272,31 +272,31 @@ impl Relay {
                 }
             }
         }
-        if cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS {
+        if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
             self.enqueue_urgent(cx.now, record_ref, cx.live_set.prefix_bits);
         }
     }
 
     /// Broadcasts a refutation and repeats it through other relays. It has 0.7 s to catch up with a suspicion that is
     /// sent six times.
-    pub fn broadcast_refutation(&mut self, cx: &Context, record: &Record, fanout: &mut Fanout) {
+    pub fn broadcast_refutation(&mut self, cx: &GossipContext, record: &Record, fanout: &mut BroadcastSender) {
         let record_ref = RecordRef::from_record(record);
         if self.retransmissions.is_empty() {
             self.used_relays.clear();
         }
-        fanout.hand_over(cx, Urgency::Urgent, &resolve_records(cx, record_ref), &mut self.used_relays);
-        if cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS {
+        fanout.send_to_relays(cx, Urgency::Urgent, &resolve_records(cx, record_ref), &mut self.used_relays);
+        if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
             self.enqueue_urgent(cx.now, record_ref, cx.live_set.prefix_bits);
             self.schedule_retransmission(cx.now, record_ref, 1);
         }
     }
 
     /// Resends our report to another group member after an ICMP error from the relay.
-    pub fn retry_with_other_relay(&mut self, cx: &Context, failed_relay: NodeId, fanout: &mut Fanout) {
+    pub fn retry_with_other_relay(&mut self, cx: &GossipContext, failed_relay: NodeId, fanout: &mut BroadcastSender) {
         let prefix_bits = cx.live_set.prefix_bits;
         let Some(index) = self.last_report_relays.iter().position(|id| *id == failed_relay) else { return };
         self.last_report_relays.swap_remove(index);
-        if prefix_bits >= groups::DIRECT_MODE_BITS {
+        if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return;
         }
         let group = groups::members(&cx.live_set.live_ids, failed_relay, prefix_bits);
@@ -315,23 +315,23 @@ impl Relay {
     /// Queues the records that `origin` handed over.
     pub fn enqueue(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         origin: Option<NodeId>,
         prefix_bits: u8,
         urgency: Urgency,
         record_refs: &[RecordRef],
     ) {
         // The origin sent this directly to every host, so there is nothing to forward.
-        if prefix_bits >= groups::DIRECT_MODE_BITS {
+        if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return;
         }
         // Hosts may disagree on N, but an origin cannot make us forward to much more than our group. In direct mode the
         // table is small enough to need no limit.
-        let local_bits = cx.live_set.prefix_bits;
-        let prefix_bits = if local_bits >= groups::DIRECT_MODE_BITS {
+        let local_prefix_bits = cx.live_set.prefix_bits;
+        let prefix_bits = if local_prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             prefix_bits
         } else {
-            prefix_bits.max(local_bits.saturating_sub(1))
+            prefix_bits.max(local_prefix_bits.saturating_sub(1))
         };
         let recipient_count = groups::members(&cx.live_set.live_ids, cx.local_id, prefix_bits).len();
         for record_ref in record_refs {
@@ -340,10 +340,10 @@ impl Relay {
                 Urgency::Urgent => {
                     let bytes: usize =
                         resolve_records(cx, *record_ref).iter().map(|record| record.value.wire_bytes()).sum();
-                    if self.try_charge_origin(
+                    if self.try_take_origin_tokens(
                         cx.now,
                         origin.unwrap_or(record_ref.id),
-                        (DATAGRAM_OVERHEAD + bytes) * recipient_count,
+                        (DATAGRAM_OVERHEAD_BYTES + bytes) * recipient_count,
                     ) {
                         self.enqueue_urgent(cx.now, *record_ref, prefix_bits);
                     }
@@ -358,7 +358,7 @@ impl Relay {
 
     /// Sends due bundles and retransmissions. `is_validating` identifies hosts with a metadata record awaiting address
     /// validation.
-    pub fn tick(&mut self, cx: &Context, is_validating: impl Fn(NodeId) -> bool, fanout: &mut Fanout) {
+    pub fn tick(&mut self, cx: &GossipContext, is_validating: impl Fn(NodeId) -> bool, fanout: &mut BroadcastSender) {
         if self.routine_deadline.is_some_and(|deadline| deadline <= cx.now) {
             self.routine_deadline = None;
             let verified = self.routine_queue.iter().filter(|(id, _)| cx.roster.is_verified(**id));
@@ -368,19 +368,24 @@ impl Relay {
             fanout.send_bundles(cx, Urgency::Routine, &bundle);
         }
         if self.urgent_deadline.is_some_and(|deadline| deadline <= cx.now) {
-            self.flush_urgent(cx, is_validating, fanout);
+            self.flush_urgent_records(cx, is_validating, fanout);
         }
         if self.retransmit_deadline <= cx.now && !self.retransmissions.is_empty() {
             self.retransmit_deadline = cx.now.after(RETRANSMIT_INTERVAL);
             let records: Vec<Aged<Record>> =
                 self.retransmissions.iter().flat_map(|pending| resolve_records(cx, pending.record_ref)).collect();
-            fanout.hand_over(cx, Urgency::Urgent, &records, &mut self.used_relays);
-            self.retransmissions.iter_mut().for_each(|pending| pending.remaining -= 1);
-            self.retransmissions.retain(|pending| pending.remaining > 0);
+            fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
+            self.retransmissions.iter_mut().for_each(|pending| pending.transmissions_left -= 1);
+            self.retransmissions.retain(|pending| pending.transmissions_left > 0);
         }
     }
 
-    fn flush_urgent(&mut self, cx: &Context, is_validating: impl Fn(NodeId) -> bool, fanout: &mut Fanout) {
+    fn flush_urgent_records(
+        &mut self,
+        cx: &GossipContext,
+        is_validating: impl Fn(NodeId) -> bool,
+        fanout: &mut BroadcastSender,
+    ) {
         self.urgent_queue.retain(|_, (record_ref, _)| cx.roster.get(record_ref.id).is_some());
         // Hold back unverified hosts, and metadata records under validation, which would resolve to their old version.
         let must_wait = |record_ref: &RecordRef| {
@@ -400,18 +405,19 @@ impl Relay {
             record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
         };
         if sendable.values().all(|(record_ref, _)| is_load_report(record_ref))
-            && !self.load_bundle_limit.try_take(cx.now)
+            && !self.load_bundle_rate_limit.try_take(cx.now)
         {
             // Check again soon: one of the reports may turn out to be a refutation.
-            self.urgent_deadline = Some(self.load_bundle_limit.ready_at().min(cx.now.after(URGENT_BATCH_DELAY)));
+            self.urgent_deadline =
+                Some(self.load_bundle_rate_limit.next_token_time().min(cx.now.after(URGENT_BATCH_DELAY)));
             return;
         }
-        if !self.urgent_limit.try_take(cx.now) {
-            self.urgent_deadline = Some(self.urgent_limit.ready_at());
+        if !self.urgent_rate_limit.try_take(cx.now) {
+            self.urgent_deadline = Some(self.urgent_rate_limit.next_token_time());
             return;
         }
         self.urgent_queue.retain(|key, _| !sendable.contains_key(key));
-        self.relayed.retain(|_, (_, queued_at)| cx.now.since(*queued_at) < DEDUP_CACHE_TTL);
+        self.relayed_versions.retain(|_, (_, queued_at)| cx.now.since(*queued_at) < DEDUP_CACHE_TTL);
         let is_sent_with_metadata = |record_ref: &RecordRef, prefix_bits: u8| {
             let metadata_key = RecordRef { kind: RecordKind::Card as u32, ..*record_ref }.dedup_key();
             !record_ref.is_metadata()
@@ -425,17 +431,17 @@ impl Relay {
     }
 }
 
-impl Fanout<'_> {
-    fn send(&mut self, cx: &Context, urgency: Urgency, id: NodeId, message: Message) {
+impl BroadcastSender<'_> {
+    fn send(&mut self, cx: &GossipContext, urgency: Urgency, id: NodeId, message: Message) {
         self.outbox.push(cx.now, urgency, Destination::Member(id), message);
     }
 
     /// Queues all transmissions of our departure immediately, through different relays.
-    pub fn hand_over_departure(&mut self, cx: &Context, record: &Record) {
+    pub fn send_departure_to_relays(&mut self, cx: &GossipContext, record: &Record) {
         let records = vec![Aged { age: Age::default(), value: record.clone() }];
         let mut used_relays = Vec::new();
-        for _ in 0..TRANSMISSIONS {
-            self.hand_over(cx, Urgency::Urgent, &records, &mut used_relays);
+        for _ in 0..TRANSMISSIONS_PER_RECORD {
+            self.send_to_relays(cx, Urgency::Urgent, &records, &mut used_relays);
         }
         for id in groups::members(&cx.live_set.live_ids, cx.local_id, cx.live_set.prefix_bits)
             .iter()
@@ -447,13 +453,19 @@ impl Fanout<'_> {
 
     /// Sends `records` to the best relay of each group, preferring those not in `used_relays`. The local host is its
     /// own group's relay except on retransmission.
-    fn hand_over(&mut self, cx: &Context, urgency: Urgency, records: &[Aged<Record>], used_relays: &mut Vec<NodeId>) {
+    fn send_to_relays(
+        &mut self,
+        cx: &GossipContext,
+        urgency: Urgency,
+        records: &[Aged<Record>],
+        used_relays: &mut Vec<NodeId>,
+    ) {
         if records.is_empty() {
             return;
         }
         let prefix_bits = cx.live_set.prefix_bits;
         let is_retransmission = !used_relays.is_empty();
-        for range in groups::ranges(&cx.live_set.live_ids, prefix_bits) {
+        for range in groups::group_index_ranges(&cx.live_set.live_ids, prefix_bits) {
             let group = &cx.live_set.live_ids[range];
             if !is_retransmission && group.contains(&cx.local_id) {
                 continue;
@@ -479,26 +491,26 @@ impl Fanout<'_> {
                 );
             }
         }
-        if prefix_bits >= groups::DIRECT_MODE_BITS
+        if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS
             && urgency == Urgency::Urgent
             && !self.reachability.is_all_reachable()
         {
-            self.hand_over_for_unreachable(cx, records);
+            self.relay_to_unreachable_hosts(cx, records);
         }
     }
 
     /// In direct mode, asks a few reachable peers to forward urgent records to the hosts that we cannot reach.
-    fn hand_over_for_unreachable(&mut self, cx: &Context, records: &[Aged<Record>]) {
+    fn relay_to_unreachable_hosts(&mut self, cx: &GossipContext, records: &[Aged<Record>]) {
         let mut relays: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(|id| *id != cx.local_id).collect();
         self.rng.shuffle(&mut relays);
-        for relay in relays.into_iter().take(RELAYS_FOR_UNREACHABLE) {
+        for relay in relays.into_iter().take(RELAYS_TO_UNREACHABLE_HOSTS) {
             let message = Message::Handover { bits: 0, urgency: Urgency::Urgent, records: records.to_vec() };
             self.send(cx, Urgency::Urgent, relay, message);
         }
     }
 
     /// Sends each member of our group the queued records that are addressed to it.
-    fn send_bundles(&mut self, cx: &Context, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
+    fn send_bundles(&mut self, cx: &GossipContext, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
         let Some(shortest_prefix) = queue.iter().map(|(prefix_bits, _)| *prefix_bits).min() else { return };
         for id in groups::members(&cx.live_set.live_ids, cx.local_id, shortest_prefix)
             .iter()
@@ -508,7 +520,7 @@ impl Fanout<'_> {
             if self.outbox.is_full(urgency) {
                 return;
             }
-            let shared_bits = groups::shared_bits(id, cx.local_id);
+            let shared_bits = groups::common_prefix_bits(id, cx.local_id);
             let records: Vec<Aged<Record>> = queue
                 .iter()
                 .filter(|(prefix_bits, _)| *prefix_bits <= shared_bits)
@@ -524,12 +536,16 @@ impl Fanout<'_> {
 }
 
 /// Batching delay for the routine reports of a host with this interval.
-fn batch_delay(cx: &Context, interval: Duration) -> Duration {
-    if cx.settings.is_disabled(Mechanism::Holding) { Duration::ZERO } else { interval / BATCH_DELAY_DIVISOR }
+fn batch_delay(cx: &GossipContext, interval: Duration) -> Duration {
+    if cx.settings.is_disabled(ProtocolMechanism::Holding) {
+        Duration::ZERO
+    } else {
+        interval / BATCH_DELAYS_PER_INTERVAL
+    }
 }
 
 /// Resolves `record_ref` to the latest stored records.
-fn resolve_records(cx: &Context, record_ref: RecordRef) -> Vec<Aged<Record>> {
+fn resolve_records(cx: &GossipContext, record_ref: RecordRef) -> Vec<Aged<Record>> {
     const REPORT: u32 = RecordKind::Report as u32;
     const METADATA: u32 = RecordKind::Card as u32;
     const DEPARTURE: u32 = RecordKind::Departure as u32;

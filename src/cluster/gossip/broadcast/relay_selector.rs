@@ -13,29 +13,29 @@ use std::time::Duration;
 
 use crate::model::{NodeId, SeededRng, Timestamp};
 
-use crate::cluster::gossip::Mechanism;
-use crate::cluster::gossip::context::Context;
+use crate::cluster::gossip::ProtocolMechanism;
+use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::state::groups;
 
 /// Lifetime of a rank. Ranks expire at staggered times, so a relay lasts about half as long.
-const RANK_LIFETIME: Duration = Duration::from_secs(3_600);
+const RELAY_RANK_LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// A relay has failed if this many members of its group miss our reports within [`COMPLAINT_WINDOW_INTERVALS`]. A
+/// A relay has failed if this many members of its group miss our reports within [`MISSED_DELIVERY_WINDOW_INTERVALS`]. A
 /// single complaint may be packet loss.
-const COMPLAINT_THRESHOLD: usize = 2;
-const COMPLAINT_WINDOW_INTERVALS: u32 = 2;
+const MISSED_DELIVERY_THRESHOLD: usize = 2;
+const MISSED_DELIVERY_WINDOW_INTERVALS: u32 = 2;
 
 /// One repair request in this many goes to an arbitrary member, the rest to our relays. This covers every host while
 /// keeping the set of active peers small.
-const RANDOM_PEER_ONE_IN: usize = 12;
+const PICKS_PER_RANDOM_PEER: usize = 12;
 
 /// At most one group member in this many is demoted as a failed relay, which limits the effect of false complaints.
-const DEMOTED_SHARE_DIVISOR: usize = 3;
+const MEMBERS_PER_DEMOTED_RELAY: usize = 3;
 
 /// Why a peer is demoted as a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Demotion {
+enum RelayDemotion {
     /// It complained about another relay. Complaining must not be a way to become one.
     Complained,
     /// It does not forward handovers.
@@ -47,31 +47,34 @@ enum Demotion {
 pub(crate) struct RelaySelector {
     secret: u64,
     /// Demoted peers, with expiry time and reason.
-    demoted: BTreeMap<NodeId, (Timestamp, Demotion)>,
+    demoted_relays: BTreeMap<NodeId, (Timestamp, RelayDemotion)>,
     /// Peers that recently missed our reports, and when.
-    complaints: BTreeMap<NodeId, Timestamp>,
+    missed_deliveries: BTreeMap<NodeId, Timestamp>,
 }
 
 impl RelaySelector {
     pub fn new(rng: &mut SeededRng) -> Self {
-        Self { secret: rng.next_u64(), demoted: BTreeMap::new(), complaints: BTreeMap::new() }
+        Self { secret: rng.next_u64(), demoted_relays: BTreeMap::new(), missed_deliveries: BTreeMap::new() }
     }
 
     /// The best relay among `members`. A demoted peer is the last resort.
-    pub fn best_relay(&self, cx: &Context, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
-        let rank_lifetime =
-            if cx.settings.is_disabled(Mechanism::StayingRelays) { Duration::ZERO } else { RANK_LIFETIME };
+    pub fn best_relay(&self, cx: &GossipContext, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+        let rank_lifetime = if cx.settings.is_disabled(ProtocolMechanism::StayingRelays) {
+            Duration::ZERO
+        } else {
+            RELAY_RANK_LIFETIME
+        };
         members.min_by_key(|id| (self.demotion(cx.now, *id), self.rank(cx.now, *id, rank_lifetime)))
     }
 
     /// Drops the state of a host that was removed from the table.
     pub fn remove_host(&mut self, id: NodeId) {
-        self.demoted.remove(&id);
-        self.complaints.remove(&id);
+        self.demoted_relays.remove(&id);
+        self.missed_deliveries.remove(&id);
     }
 
-    fn demotion(&self, now: Timestamp, id: NodeId) -> Option<Demotion> {
-        self.demoted.get(&id).filter(|(until, _)| *until > now).map(|(_, reason)| *reason)
+    fn demotion(&self, now: Timestamp, id: NodeId) -> Option<RelayDemotion> {
+        self.demoted_relays.get(&id).filter(|(until, _)| *until > now).map(|(_, reason)| *reason)
     }
 
     fn rank(&self, now: Timestamp, id: NodeId, rank_lifetime: Duration) -> u64 {
@@ -87,31 +90,32 @@ impl RelaySelector {
     }
 
     /// Records that `requester` requested our report directly because its relay did not deliver it.
-    pub fn record_complaint(&mut self, cx: &Context, requester: NodeId) {
-        let window = cx.settings.interval * COMPLAINT_WINDOW_INTERVALS;
-        self.complaints.retain(|_, complained_at| cx.now.since(*complained_at) < window);
-        self.demoted.retain(|_, (until, _)| *until > cx.now);
-        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS || !cx.live_set.is_live(requester) {
+    pub fn record_missed_delivery(&mut self, cx: &GossipContext, requester: NodeId) {
+        let window = cx.settings.interval * MISSED_DELIVERY_WINDOW_INTERVALS;
+        self.missed_deliveries.retain(|_, complained_at| cx.now.since(*complained_at) < window);
+        self.demoted_relays.retain(|_, (until, _)| *until > cx.now);
+        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || !cx.live_set.is_live(requester) {
             return;
         }
-        self.complaints.insert(requester, cx.now);
+        self.missed_deliveries.insert(requester, cx.now);
         let group = groups::members(&cx.live_set.live_ids, requester, cx.live_set.prefix_bits);
-        let complainants: Vec<NodeId> = group.iter().copied().filter(|id| self.complaints.contains_key(id)).collect();
-        if complainants.len() < COMPLAINT_THRESHOLD || group.contains(&cx.local_id) {
+        let hosts_missing_reports: Vec<NodeId> =
+            group.iter().copied().filter(|id| self.missed_deliveries.contains_key(id)).collect();
+        if hosts_missing_reports.len() < MISSED_DELIVERY_THRESHOLD || group.contains(&cx.local_id) {
             return;
         }
-        let until = cx.now.after(RANK_LIFETIME);
+        let until = cx.now.after(RELAY_RANK_LIFETIME);
         let demoted_count =
-            group.iter().filter(|id| self.demotion(cx.now, **id) == Some(Demotion::NotForwarding)).count();
+            group.iter().filter(|id| self.demotion(cx.now, **id) == Some(RelayDemotion::NotForwarding)).count();
         if let Some(relay) = self
             .best_relay(cx, group.iter().copied())
-            .filter(|_| (demoted_count + 1) * DEMOTED_SHARE_DIVISOR <= group.len())
+            .filter(|_| (demoted_count + 1) * MEMBERS_PER_DEMOTED_RELAY <= group.len())
         {
-            self.demoted.insert(relay, (until, Demotion::NotForwarding));
+            self.demoted_relays.insert(relay, (until, RelayDemotion::NotForwarding));
         }
-        for id in complainants {
-            self.complaints.remove(&id);
-            self.demoted.entry(id).or_insert((until, Demotion::Complained));
+        for id in hosts_missing_reports {
+            self.missed_deliveries.remove(&id);
+            self.demoted_relays.entry(id).or_insert((until, RelayDemotion::Complained));
         }
     }
 }
@@ -130,9 +134,10 @@ impl PeerSelector<'_> {
     }
 
     /// Usually one of our relays. `None` means that the caller should pick any member.
-    pub fn preferred_peer(&self, cx: &Context, rng: &mut SeededRng) -> Option<NodeId> {
-        let use_random_peer = cx.settings.is_disabled(Mechanism::StayingRelays) || rng.below(RANDOM_PEER_ONE_IN) == 0;
-        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS || use_random_peer {
+    pub fn preferred_peer(&self, cx: &GossipContext, rng: &mut SeededRng) -> Option<NodeId> {
+        let use_random_peer =
+            cx.settings.is_disabled(ProtocolMechanism::StayingRelays) || rng.below(PICKS_PER_RANDOM_PEER) == 0;
+        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || use_random_peer {
             return None;
         }
         let random_id = *rng.choose(&cx.live_set.live_ids)?;
@@ -218,19 +223,19 @@ mod tests {
     }
 
     #[test]
-    fn two_complaints_replace_the_relay() {
+    fn relay_is_replaced_after_two_hosts_miss_reports() {
         let mut fixture = fixture();
         let mut selector = RelaySelector::new(&mut SeededRng::new(1));
         let (group, relay) = last_group(&fixture, &selector);
         let others: Vec<NodeId> = group.iter().copied().filter(|id| *id != relay).collect();
-        selector.record_complaint(&fixture.context(), others[0]);
-        selector.record_complaint(&fixture.context(), others[0]);
+        selector.record_missed_delivery(&fixture.context(), others[0]);
+        selector.record_missed_delivery(&fixture.context(), others[0]);
         // Expired complaints and those from other groups are ignored.
         fixture.advance_millis(40_000);
-        selector.record_complaint(&fixture.context(), others[1]);
-        selector.record_complaint(&fixture.context(), fixture.id(20));
+        selector.record_missed_delivery(&fixture.context(), others[1]);
+        selector.record_missed_delivery(&fixture.context(), fixture.id(20));
         assert_eq!(last_group(&fixture, &selector).1, relay);
-        selector.record_complaint(&fixture.context(), others[0]);
+        selector.record_missed_delivery(&fixture.context(), others[0]);
         let replacement = last_group(&fixture, &selector).1;
         assert_ne!(replacement, relay);
         fixture.advance_millis(3_600_000);
@@ -238,19 +243,23 @@ mod tests {
     }
 
     #[test]
-    fn false_complaints_demote_at_most_a_third_of_group() {
+    fn false_loss_reports_exclude_at_most_a_third_of_relays() {
         let fixture = fixture();
         let mut selector = RelaySelector::new(&mut SeededRng::new(1));
         let (group, _) = last_group(&fixture, &selector);
-        let liars = &group[..2];
+        let falsely_complaining_hosts = &group[..2];
         for _ in 0..100 {
-            liars.iter().for_each(|liar| selector.record_complaint(&fixture.context(), *liar));
-            assert!(!liars.contains(&last_group(&fixture, &selector).1));
+            falsely_complaining_hosts
+                .iter()
+                .for_each(|liar| selector.record_missed_delivery(&fixture.context(), *liar));
+            assert!(!falsely_complaining_hosts.contains(&last_group(&fixture, &selector).1));
         }
-        let demoted_count =
-            group.iter().filter(|id| selector.demotion(fixture.now, **id) == Some(Demotion::NotForwarding)).count();
-        assert!(demoted_count * DEMOTED_SHARE_DIVISOR <= group.len(), "{demoted_count} of {}", group.len());
-        selector.remove_host(liars[0]);
-        assert_eq!(selector.demotion(fixture.now, liars[0]), None);
+        let demoted_count = group
+            .iter()
+            .filter(|id| selector.demotion(fixture.now, **id) == Some(RelayDemotion::NotForwarding))
+            .count();
+        assert!(demoted_count * MEMBERS_PER_DEMOTED_RELAY <= group.len(), "{demoted_count} of {}", group.len());
+        selector.remove_host(falsely_complaining_hosts[0]);
+        assert_eq!(selector.demotion(fixture.now, falsely_complaining_hosts[0]), None);
     }
 }

@@ -8,30 +8,30 @@ use std::time::Duration;
 
 use crate::model::{Age, Destination, Inquiry, Message, NodeId, SeededRng, Timestamp, Verdict};
 
-use crate::cluster::gossip::Mechanism;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::ProtocolMechanism;
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
 /// Watchers per host. If a tenth of all hosts crash, one in 1,000 loses all its watchers.
-pub(crate) const WATCHERS: usize = 3;
+pub(crate) const WATCHERS_PER_HOST: usize = 3;
 
 /// The alternative in the ablation benchmark.
-const ABLATION_WATCHERS: usize = 5;
+const BENCHMARK_WATCHERS_PER_HOST: usize = 5;
 
 /// The heartbeat period is T clamped to this range, which bounds both traffic and detection time.
-const HEARTBEAT_MIN: Duration = Duration::from_millis(500);
-const HEARTBEAT_MAX: Duration = Duration::from_millis(2_400);
+const HEARTBEAT_PERIOD_MIN: Duration = Duration::from_millis(500);
+const HEARTBEAT_PERIOD_MAX: Duration = Duration::from_millis(2_400);
 
 /// With groups and T up to this, bundles arrive about every second. A restarted host rejoins from those, so heartbeats
 /// need not rotate.
 const FREQUENT_BUNDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Allowed lateness of a rotating heartbeat.
-const ROTATION_GRACE: Duration = Duration::from_millis(250);
+const HEARTBEAT_LATENESS_MAX: Duration = Duration::from_millis(250);
 
 /// Allowed silence beyond the heartbeat period before probing starts.
-const SILENCE_GRACE: Duration = Duration::from_millis(500);
+const EXTRA_SILENCE_BEFORE_PROBE: Duration = Duration::from_millis(500);
 
 /// Pings per probe. At 30% loss all twelve round trips fail once in 3,000 probes.
 const PINGS_PER_PROBE: u8 = 12;
@@ -47,7 +47,7 @@ const UNANSWERED_PINGS_MIN: u8 = 4;
 const LIVENESS_PROOF_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Maximum number of hosts watched only because they send us heartbeats.
-const EXTRA_WATCHED_MAX: usize = 64;
+const WATCHED_NON_NEIGHBOURS_MAX: usize = 64;
 
 /// A watcher silent for this long, and for over 1.25 T, may be cut off and is pinged instead of sent a heartbeat. The
 /// time is long because with groups, neighbours are heard only by chance.
@@ -67,11 +67,11 @@ pub(crate) struct FailureDetector {
     watched: Vec<WatchedHost>,
     watchers: Vec<Watcher>,
     /// Position in the heartbeat rotation.
-    rotation_index: usize,
+    next_watcher_index: usize,
     rotation_deadline: Timestamp,
     /// Hosts that send us heartbeats but are not our ring neighbours, because they reach fewer peers.
-    extra_watched: BTreeSet<NodeId>,
-    backoffs: BTreeMap<NodeId, Backoff>,
+    watched_non_neighbours: BTreeSet<NodeId>,
+    backoffs: BTreeMap<NodeId, TimeoutBackoff>,
     /// Cached deadline. Traffic can only postpone it.
     deadline: Option<Timestamp>,
 }
@@ -106,35 +106,39 @@ struct Probe {
     helpers: Vec<NodeId>,
     helper_confirmed_silence: bool,
     /// When a helper first reported the host alive.
-    vouched_at: Option<Timestamp>,
+    reported_alive_at: Option<Timestamp>,
 }
 
 /// Exponential backoff of the silence timeout after refuted suspicions.
 #[derive(Clone, Copy, Debug)]
-struct Backoff {
+struct TimeoutBackoff {
     doublings: u32,
     changed_at: Timestamp,
 }
 
 /// The heartbeat period of a host with this interval.
 fn heartbeat_period(interval: Duration) -> Duration {
-    interval.clamp(HEARTBEAT_MIN, HEARTBEAT_MAX)
+    interval.clamp(HEARTBEAT_PERIOD_MIN, HEARTBEAT_PERIOD_MAX)
 }
 
-fn watcher_count(cx: &Context) -> usize {
-    if cx.settings.is_disabled(Mechanism::FewWatchers) { ABLATION_WATCHERS } else { WATCHERS }
+fn watcher_count(cx: &GossipContext) -> usize {
+    if cx.settings.is_disabled(ProtocolMechanism::FewWatchers) {
+        BENCHMARK_WATCHERS_PER_HOST
+    } else {
+        WATCHERS_PER_HOST
+    }
 }
 
 /// Spacing of rotating heartbeats. One watcher expects a heartbeat every 0.8 s regardless of other traffic, so a host
 /// that restarts with an empty table is soon missed and sent a hello.
-fn rotation_interval(cx: &Context) -> Duration {
-    HEARTBEAT_MAX / watcher_count(cx) as u32
+fn rotation_interval(cx: &GossipContext) -> Duration {
+    HEARTBEAT_PERIOD_MAX / watcher_count(cx) as u32
 }
 
 /// Whether a host with this interval rotates its heartbeats.
-fn rotates_heartbeats(cx: &Context, interval: Duration) -> bool {
+fn rotates_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
     let has_frequent_bundles =
-        cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS && interval <= FREQUENT_BUNDLE_INTERVAL;
+        cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= FREQUENT_BUNDLE_INTERVAL;
     heartbeat_period(interval) > rotation_interval(cx) && !has_frequent_bundles
 }
 
@@ -149,14 +153,14 @@ impl Probe {
             port_closed: false,
             helpers,
             helper_confirmed_silence: false,
-            vouched_at: None,
+            reported_alive_at: None,
         }
     }
 }
 
 impl WatchedHost {
     /// Start of the current silence.
-    fn silent_since(&self, cx: &Context) -> Timestamp {
+    fn silent_since(&self, cx: &GossipContext) -> Timestamp {
         cx.last_heard(self.id).map_or(self.watched_since, |last_heard| last_heard.max(self.watched_since))
     }
 
@@ -166,9 +170,10 @@ impl WatchedHost {
     }
 
     /// When the next rotating heartbeat becomes overdue.
-    fn heartbeat_overdue_at(&self, cx: &Context) -> Option<Timestamp> {
+    fn heartbeat_overdue_at(&self, cx: &GossipContext) -> Option<Timestamp> {
         let active_watchers = cx.live_set.live_ids.len().saturating_sub(1).clamp(1, watcher_count(cx));
-        let rotation_period = rotation_interval(cx) * u32::try_from(active_watchers).unwrap_or(1) + ROTATION_GRACE;
+        let rotation_period =
+            rotation_interval(cx) * u32::try_from(active_watchers).unwrap_or(1) + HEARTBEAT_LATENESS_MAX;
         self.last_heartbeat.map(|received_at| received_at.after(rotation_period))
     }
 }
@@ -179,9 +184,9 @@ impl FailureDetector {
             rng,
             watched: Vec::new(),
             watchers: Vec::new(),
-            rotation_index: 0,
+            next_watcher_index: 0,
             rotation_deadline: Timestamp::ZERO,
-            extra_watched: BTreeSet::new(),
+            watched_non_neighbours: BTreeSet::new(),
             backoffs: BTreeMap::new(),
             deadline: None,
         }
@@ -192,15 +197,15 @@ impl FailureDetector {
     }
 
     /// Moves the deadline back if traffic has made it unnecessary.
-    pub fn postpone(&mut self, cx: &Context) {
+    pub fn postpone_deadline(&mut self, cx: &GossipContext) {
         if self.deadline.is_some_and(|deadline| deadline > cx.now) {
             self.update_deadline(cx);
         }
     }
 
     /// Recomputes watchers and watched hosts from the ring. Each newly watched host is checked for reachability.
-    pub fn update_from_ring(&mut self, cx: &Context, out: &mut Effects) {
-        if cx.settings.is_disabled(Mechanism::Watching) {
+    pub fn update_from_ring(&mut self, cx: &GossipContext, out: &mut Effects) {
+        if cx.settings.is_disabled(ProtocolMechanism::Watching) {
             return;
         }
         let ring = &cx.live_set.ring;
@@ -210,17 +215,17 @@ impl FailureDetector {
         let successor = |steps: usize| ring[(index + steps) % ring.len()];
         self.watchers = (1..=count).map(successor).map(|id| Watcher { id, last_sent: self.last_sent(id) }).collect();
         let neighbours: Vec<NodeId> = (1..=count).map(|steps| successor(ring.len() - steps)).collect();
-        self.extra_watched.retain(|id| ring.binary_search(id).is_ok() && !neighbours.contains(id));
+        self.watched_non_neighbours.retain(|id| ring.binary_search(id).is_ok() && !neighbours.contains(id));
         // The host that replaces a suspect may have crashed together with all its watchers.
         let has_suspect_neighbour =
             self.watched.iter().any(|watched| watched.is_neighbour && cx.is_suspect(watched.id));
-        let non_neighbours = self.extra_watched.iter().map(|id| (*id, false));
+        let non_neighbours = self.watched_non_neighbours.iter().map(|id| (*id, false));
         let watched = neighbours.into_iter().map(|id| (id, true)).chain(non_neighbours).map(|(id, is_neighbour)| {
             let existing = self.watched.iter().find(|watched| watched.id == id).cloned();
             let existing = existing.unwrap_or_else(|| {
                 out.push(Effect::CheckReachability(id));
-                let may_be_unwatched = has_suspect_neighbour && is_neighbour && !self.backoffs.contains_key(&id);
-                let probe = may_be_unwatched.then(|| Probe::new(cx.now, &mut self.rng));
+                let may_lack_watchers = has_suspect_neighbour && is_neighbour && !self.backoffs.contains_key(&id);
+                let probe = may_lack_watchers.then(|| Probe::new(cx.now, &mut self.rng));
                 WatchedHost { id, watched_since: cx.now, is_neighbour, last_heartbeat: None, probe }
             });
             WatchedHost { is_neighbour, ..existing }
@@ -232,15 +237,15 @@ impl FailureDetector {
     }
 
     /// Handles a heartbeat, whose sender expects us to watch it.
-    pub fn handle_heartbeat(&mut self, cx: &Context, sender: NodeId, out: &mut Effects) {
+    pub fn handle_heartbeat(&mut self, cx: &GossipContext, sender: NodeId, out: &mut Effects) {
         self.record_heartbeat(cx, sender);
         let is_reachable = cx.live_set.ring.binary_search(&sender).is_ok();
         if is_reachable
             && !self.is_watching(sender)
-            && self.extra_watched.len() < EXTRA_WATCHED_MAX
+            && self.watched_non_neighbours.len() < WATCHED_NON_NEIGHBOURS_MAX
             && sender != cx.local_id
         {
-            self.extra_watched.insert(sender);
+            self.watched_non_neighbours.insert(sender);
             self.update_from_ring(cx, out);
         }
     }
@@ -256,7 +261,7 @@ impl FailureDetector {
 
     /// Probes a neighbour that another host reports silent. Returns whether its heartbeat is overdue here too, or
     /// `None` if `id` is not a neighbour.
-    pub fn handle_silence_report(&mut self, cx: &Context, id: NodeId) -> Option<bool> {
+    pub fn handle_silence_report(&mut self, cx: &GossipContext, id: NodeId) -> Option<bool> {
         let probe = Probe::new(cx.now, &mut self.rng);
         let watched = self.watched.iter_mut().find(|watched| watched.id == id && watched.is_neighbour)?;
         let interval = cx.roster.get(id).map_or(cx.settings.interval, Host::interval);
@@ -267,7 +272,7 @@ impl FailureDetector {
     }
 
     /// Records a heartbeat, or a ping sent in place of one.
-    pub fn record_heartbeat(&mut self, cx: &Context, sender: NodeId) {
+    pub fn record_heartbeat(&mut self, cx: &GossipContext, sender: NodeId) {
         let received_at =
             cx.roster.get(sender).is_some_and(|host| rotates_heartbeats(cx, host.interval())).then_some(cx.now);
         self.watched
@@ -292,12 +297,12 @@ impl FailureDetector {
         self.watchers.iter().find(|watcher| watcher.id == id).map_or(Timestamp::ZERO, |watcher| watcher.last_sent)
     }
 
-    fn send(&mut self, cx: &Context, id: NodeId, message: Message, out: &mut Effects) {
+    fn send(&mut self, cx: &GossipContext, id: NodeId, message: Message, out: &mut Effects) {
         self.record_sent(cx.now, id);
         out.push(Effect::Send(Destination::Member(id), message));
     }
 
-    fn update_deadline(&mut self, cx: &Context) {
+    fn update_deadline(&mut self, cx: &GossipContext) {
         let period = heartbeat_period(cx.settings.interval);
         let heartbeats = self.watchers.iter().map(|watcher| watcher.last_sent.after(period));
         let rotation_deadline = rotates_heartbeats(cx, cx.settings.interval).then_some(self.rotation_deadline);
@@ -311,21 +316,21 @@ impl FailureDetector {
     }
 
     /// When a watched host's silence triggers a probe.
-    fn probe_start_time(&self, cx: &Context, watched: &WatchedHost) -> Timestamp {
+    fn probe_start_time(&self, cx: &GossipContext, watched: &WatchedHost) -> Timestamp {
         let interval = cx.roster.get(watched.id).map_or(cx.settings.interval, Host::interval);
-        let silence = heartbeat_period(interval) + SILENCE_GRACE;
+        let silence = heartbeat_period(interval) + EXTRA_SILENCE_BEFORE_PROBE;
         let doublings = self.backoffs.get(&watched.id).map_or(0, |backoff| backoff.doublings);
-        let max_timeout = interval.max(HEARTBEAT_MAX + SILENCE_GRACE);
+        let max_timeout = interval.max(HEARTBEAT_PERIOD_MAX + EXTRA_SILENCE_BEFORE_PROBE);
         watched.silent_since(cx).after((silence * 2u32.saturating_pow(doublings)).min(max_timeout))
     }
 
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         if rotates_heartbeats(cx, cx.settings.interval) && self.rotation_deadline <= cx.now {
             let next_rotation = self.rotation_deadline.after(rotation_interval(cx));
             self.rotation_deadline =
                 if next_rotation > cx.now { next_rotation } else { cx.now.after(rotation_interval(cx)) };
-            self.rotation_index += 1;
-            let watcher_index = self.rotation_index.checked_rem(self.watchers.len());
+            self.next_watcher_index += 1;
+            let watcher_index = self.next_watcher_index.checked_rem(self.watchers.len());
             if let Some(id) = watcher_index.map(|watcher_index| self.watchers[watcher_index].id) {
                 self.send_heartbeat(cx, id, out);
             }
@@ -339,12 +344,12 @@ impl FailureDetector {
         for index in 0..self.watched.len() {
             self.check_host(cx, index, out);
         }
-        self.watched.retain(|watched| watched.is_neighbour || self.extra_watched.contains(&watched.id));
+        self.watched.retain(|watched| watched.is_neighbour || self.watched_non_neighbours.contains(&watched.id));
         self.update_deadline(cx);
     }
 
     /// Sends a heartbeat, or checks reachability if the watcher has long been silent and may be cut off.
-    fn send_heartbeat(&mut self, cx: &Context, watcher: NodeId, out: &mut Effects) {
+    fn send_heartbeat(&mut self, cx: &GossipContext, watcher: NodeId, out: &mut Effects) {
         if !cx.is_silent_for(watcher, WATCHER_SILENCE_MIN) {
             return self.send(cx, watcher, Message::Heartbeat, out);
         }
@@ -353,13 +358,13 @@ impl FailureDetector {
     }
 
     /// Starts, advances or ends the probe of the watched host at `index`.
-    fn check_host(&mut self, cx: &Context, index: usize, out: &mut Effects) {
+    fn check_host(&mut self, cx: &GossipContext, index: usize, out: &mut Effects) {
         let mut watched = self.watched[index].clone();
         if let Some(started_at) = watched.probe.as_ref().map(|probe| probe.started_at) {
             if watched.silent_since(cx) > started_at {
                 watched.probe = None;
                 // A non-neighbour that responds but sends no heartbeats has chosen other watchers.
-                self.extra_watched.remove(&watched.id);
+                self.watched_non_neighbours.remove(&watched.id);
             } else if watched.has_sent_all_pings()
                 && cx.roster.get(watched.id).and_then(Host::newest_record_at) > Some(started_at)
             {
@@ -383,7 +388,7 @@ impl FailureDetector {
     }
 
     /// Sends the next ping or concludes the probe.
-    fn advance_probe(&mut self, cx: &Context, watched: &mut WatchedHost, out: &mut Effects) {
+    fn advance_probe(&mut self, cx: &GossipContext, watched: &mut WatchedHost, out: &mut Effects) {
         let id = watched.id;
         let Some(probe) = &mut watched.probe else { return };
         if probe.pings_sent < PINGS_PER_PROBE && !probe.port_closed {
@@ -407,10 +412,11 @@ impl FailureDetector {
         let is_long_silent = |other: &NodeId| cx.is_silent_for(*other, HELPER_SILENCE_MAX);
         let has_no_helpers =
             cx.live_set.ring.iter().all(|other| *other == cx.local_id || *other == id || is_long_silent(other));
-        let proof_deadline = probe.vouched_at.map(|vouched_at| vouched_at.after(LIVENESS_PROOF_TIMEOUT));
+        let proof_deadline =
+            probe.reported_alive_at.map(|reported_alive_at| reported_alive_at.after(LIVENESS_PROOF_TIMEOUT));
         if let Some(until) = proof_deadline.filter(|until| *until > cx.now) {
             probe.next_ping_at = until;
-        } else if probe.helper_confirmed_silence || probe.vouched_at.is_some() || has_no_helpers {
+        } else if probe.helper_confirmed_silence || probe.reported_alive_at.is_some() || has_no_helpers {
             watched.probe = None;
             watched.watched_since = cx.now;
             out.push(Effect::RaiseSuspicion(id));
@@ -428,7 +434,7 @@ impl FailureDetector {
         }
     }
 
-    fn pick_helpers(&mut self, cx: &Context, suspect: NodeId) -> Vec<NodeId> {
+    fn pick_helpers(&mut self, cx: &GossipContext, suspect: NodeId) -> Vec<NodeId> {
         let mut helpers = Vec::with_capacity(HELPERS_PER_PROBE);
         for _ in 0..4 * HELPERS_PER_PROBE {
             match self.rng.choose(&cx.live_set.ring) {
@@ -442,7 +448,7 @@ impl FailureDetector {
         helpers
     }
 
-    fn request_indirect_probes(&mut self, cx: &Context, suspect: NodeId, probe: &Probe, out: &mut Effects) {
+    fn request_indirect_probes(&mut self, cx: &GossipContext, suspect: NodeId, probe: &Probe, out: &mut Effects) {
         // Only contact since the first ping is evidence. Otherwise two watchers that received the host's last datagram
         // together would reassure each other indefinitely.
         let silence = Age::between(cx.now, probe.started_at);
@@ -454,7 +460,7 @@ impl FailureDetector {
 
     /// Doubles the silence timeout for `id` after it refuted our suspicion.
     pub fn handle_refutation(&mut self, now: Timestamp, id: NodeId) {
-        let backoff = self.backoffs.entry(id).or_insert(Backoff { doublings: 0, changed_at: now });
+        let backoff = self.backoffs.entry(id).or_insert(TimeoutBackoff { doublings: 0, changed_at: now });
         backoff.doublings = (backoff.doublings + 1).min(16);
         backoff.changed_at = now;
     }
@@ -469,7 +475,14 @@ impl FailureDetector {
     }
 
     /// Handles a helper's verdict.
-    pub fn handle_verdict(&mut self, now: Timestamp, sender: NodeId, token: u32, verdict: Verdict, out: &mut Effects) {
+    pub fn handle_probe_verdict(
+        &mut self,
+        now: Timestamp,
+        sender: NodeId,
+        token: u32,
+        verdict: Verdict,
+        out: &mut Effects,
+    ) {
         for watched in &mut self.watched {
             let Some(probe) = &mut watched.probe else { continue };
             if probe.token != token || !probe.helpers.contains(&sender) {
@@ -477,7 +490,7 @@ impl FailureDetector {
             }
             match verdict {
                 Verdict::Alive if watched.is_neighbour => {
-                    probe.vouched_at.get_or_insert(now);
+                    probe.reported_alive_at.get_or_insert(now);
                 }
                 Verdict::Alive => {
                     if probe.pings_sent >= UNANSWERED_PINGS_MIN {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use crate::model::{Age, Destination, Inquiry, Message, NodeId, Timestamp, Verdict};
 
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::roster::Host;
 
 /// Pings before a negative verdict, timed to finish before the watcher's probe does.
-const HELPER_PINGS: u8 = 5;
-const HELPER_PING_INTERVAL: Duration = Duration::from_millis(100);
+const PINGS_PER_INDIRECT_PROBE: u8 = 5;
+const INDIRECT_PING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum concurrent probes. Only a malicious peer causes more.
 const CONCURRENT_PROBES_MAX: usize = 64;
@@ -49,7 +49,13 @@ impl IndirectProbes {
     }
 
     /// Handles a probe request.
-    pub fn handle_inquiry(&mut self, cx: &Context, requester: Destination, inquiry: Inquiry, out: &mut Effects) {
+    pub fn handle_probe_request(
+        &mut self,
+        cx: &GossipContext,
+        requester: Destination,
+        inquiry: Inquiry,
+        out: &mut Effects,
+    ) {
         if cx.roster.get(inquiry.suspect).is_none_or(|host| host.metadata.is_none()) {
             return;
         }
@@ -84,12 +90,12 @@ impl IndirectProbes {
     }
 
     /// Forwards a new report of `id` to the requesters as evidence for our positive verdict.
-    pub fn handle_new_report(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn handle_new_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let newest_record_at = cx.roster.get(id).and_then(Host::newest_record_at);
         for probe in self.probes.iter_mut().filter(|probe| probe.inquiry.suspect == id) {
-            let is_evidence =
+            let proves_suspect_alive =
                 probe.cached_verdict == Some(Verdict::Alive) && newest_record_at >= Some(probe.started_at);
-            if is_evidence && !std::mem::replace(&mut probe.is_report_forwarded, true) {
+            if proves_suspect_alive && !std::mem::replace(&mut probe.is_report_forwarded, true) {
                 out.push(Effect::Send(
                     probe.requester,
                     Message::Bundle { records: cx.roster.latest_records(cx.now, id) },
@@ -99,13 +105,13 @@ impl IndirectProbes {
     }
 
     /// Completes pending probes of `id` when a datagram arrives from it.
-    pub fn handle_datagram(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn handle_datagram(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         if self.probes.iter().any(|probe| probe.inquiry.suspect == id && probe.cached_verdict.is_none()) {
             self.tick(cx, out);
         }
     }
 
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.probes.retain(|probe| cx.now.since(probe.started_at) < VERDICT_CACHE_TTL);
         for probe in &mut self.probes {
             let last_heard = cx.last_heard(probe.inquiry.suspect);
@@ -113,9 +119,9 @@ impl IndirectProbes {
                 probe.cached_verdict = Some(Verdict::Alive);
             } else if probe.next_step_at > cx.now {
                 continue;
-            } else if probe.cached_verdict.is_none() && probe.pings_sent < HELPER_PINGS {
+            } else if probe.cached_verdict.is_none() && probe.pings_sent < PINGS_PER_INDIRECT_PROBE {
                 probe.pings_sent += 1;
-                probe.next_step_at = cx.now.after(HELPER_PING_INTERVAL);
+                probe.next_step_at = cx.now.after(INDIRECT_PING_INTERVAL);
                 let ping = Message::Ping { token: probe.inquiry.token };
                 out.push(Effect::Send(Destination::Member(probe.inquiry.suspect), ping));
                 continue;
@@ -154,7 +160,7 @@ mod tests {
     fn request_probe(fixture: &Fixture, indirect_probes: &mut IndirectProbes, token: u32) -> Effects {
         let inquiry = Inquiry { token, suspect: fixture.id(2), silence: Age::from_hundredths(12) };
         let mut out = Effects::new();
-        indirect_probes.handle_inquiry(&fixture.context(), Destination::Member(fixture.id(1)), inquiry, &mut out);
+        indirect_probes.handle_probe_request(&fixture.context(), Destination::Member(fixture.id(1)), inquiry, &mut out);
         out
     }
 
@@ -167,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn recent_contact_gives_alive_verdict_and_notifies_suspect() {
+    fn recently_heard_suspect_is_reported_alive_and_notified() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let out = request_probe(&fixture, &mut IndirectProbes::default(), 1);
@@ -177,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn five_unanswered_pings_give_silent_verdict() {
+    fn suspect_is_reported_silent_after_five_unanswered_pings() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(5_000);
         let (start, mut indirect_probes) = (fixture.now, IndirectProbes::default());
@@ -194,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_from_suspect_gives_alive_verdict() {
+    fn suspect_that_replies_is_reported_alive() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(5_000);
         let mut indirect_probes = IndirectProbes::default();
@@ -206,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn next_report_is_forwarded_once_after_alive_verdict() {
+    fn live_suspects_new_report_is_forwarded_to_requester_once() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let mut indirect_probes = IndirectProbes::default();

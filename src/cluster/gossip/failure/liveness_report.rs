@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::model::{NodeId, Timestamp};
 
-use crate::cluster::gossip::context::Context;
+use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// Rate limit for requests.
@@ -12,7 +12,7 @@ const REQUEST_BURST: u32 = 8;
 const REQUEST_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A report younger than this is reused.
-const REPORT_REUSE_AGE: Duration = Duration::from_millis(50);
+const REUSABLE_REPORT_AGE_MAX: Duration = Duration::from_millis(50);
 
 /// Peers waiting for the next local report.
 #[derive(Clone, Debug)]
@@ -36,21 +36,21 @@ impl LivenessRequests {
         Self { waiting_peers: Vec::new(), rate_limit: TokenBucket::new(now, REQUEST_BURST, REQUEST_REFILL_INTERVAL) }
     }
 
-    pub fn handle_request(&mut self, cx: &Context, witness: NodeId) -> LivenessReply {
+    pub fn handle_request(&mut self, cx: &GossipContext, requester: NodeId) -> LivenessReply {
         if !self.rate_limit.try_take(cx.now) {
             return LivenessReply::RateLimited;
         }
         let last_report_at =
             cx.roster.get(cx.local_id).and_then(|host| host.report.as_ref()).map(|stored| stored.created_at);
-        if last_report_at.is_some_and(|last_report_at| cx.now.since(last_report_at) < REPORT_REUSE_AGE) {
+        if last_report_at.is_some_and(|last_report_at| cx.now.since(last_report_at) < REUSABLE_REPORT_AGE_MAX) {
             return LivenessReply::CurrentReport;
         }
-        self.waiting_peers.push(witness);
+        self.waiting_peers.push(requester);
         LivenessReply::NextReport
     }
 
     /// Removes and returns the waiting peers.
-    pub fn take_waiting(&mut self) -> Vec<NodeId> {
+    pub fn take_waiting_peers(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.waiting_peers)
     }
 }

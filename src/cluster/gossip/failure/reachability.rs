@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use crate::model::{Destination, Message, NodeId, SeededRng, Timestamp};
 
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
 /// One unreachable peer is pinged every T / 4, clamped to this range, in rotation.
-const PING_INTERVAL_DIVISOR: u32 = 4;
+const PINGS_PER_REPORT_INTERVAL: u32 = 4;
 const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
@@ -32,9 +32,9 @@ const PINGS_PER_CHECK: u8 = 8;
 const CHECK_PING_INTERVAL: Duration = Duration::from_millis(125);
 
 /// Frequency and size limits of a reachability sweep, which skips peers that were just heard.
-const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(10);
-const SWEEP_PEERS_MAX: usize = 64;
-const RECENT_CONTACT_AGE: Duration = Duration::from_secs(1);
+const PING_SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const PING_SWEEP_PEERS_MAX: usize = 64;
+const RECENT_CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Which peers this host can reach.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub(crate) struct Reachability {
     /// Since when each peer has answered no ping.
     unanswered_since: BTreeMap<NodeId, Timestamp>,
     /// Checks in progress: the time of the next ping and the number remaining.
-    checks: BTreeMap<NodeId, (Timestamp, u8)>,
+    active_ping_checks: BTreeMap<NodeId, (Timestamp, u8)>,
     /// Unreachable peers and when each was last pinged.
     unreachable: BTreeMap<NodeId, Timestamp>,
     /// Peers heard only indirectly, and their deadlines for answering our pings.
@@ -57,7 +57,7 @@ impl Reachability {
         Self {
             rng,
             unanswered_since: BTreeMap::new(),
-            checks: BTreeMap::new(),
+            active_ping_checks: BTreeMap::new(),
             unreachable: BTreeMap::new(),
             reply_deadlines: BTreeMap::new(),
             next_ping_at: None,
@@ -80,10 +80,10 @@ impl Reachability {
     }
 
     pub fn deadline(&self) -> Option<Timestamp> {
-        if self.checks.is_empty() && self.reply_deadlines.is_empty() {
+        if self.active_ping_checks.is_empty() && self.reply_deadlines.is_empty() {
             return self.next_ping_at;
         }
-        let ping_times = self.checks.values().map(|(next_ping, _)| *next_ping);
+        let ping_times = self.active_ping_checks.values().map(|(next_ping, _)| *next_ping);
         ping_times.chain(self.reply_deadlines.values().copied()).chain(self.next_ping_at).min()
     }
 
@@ -100,10 +100,10 @@ impl Reachability {
     }
 
     /// Records that `id` was alive at `alive_at`. If it was already ignoring our pings then, it is unreachable.
-    pub fn record_alive(&mut self, cx: &Context, id: NodeId, alive_at: Timestamp, out: &mut Effects) {
+    pub fn record_alive(&mut self, cx: &GossipContext, id: NodeId, alive_at: Timestamp, out: &mut Effects) {
         if self.unanswered_since.get(&id).is_some_and(|since| alive_at > *since) {
             self.mark_unreachable(cx.now, id, out);
-            self.sweep(cx, out);
+            self.ping_silent_peers(cx, out);
         }
     }
 
@@ -116,28 +116,28 @@ impl Reachability {
     }
 
     /// One broken path suggests others. Pings quiet peers so that their next records reveal which are unreachable.
-    fn sweep(&mut self, cx: &Context, out: &mut Effects) {
-        let delay = cx.settings.interval.max(SWEEP_INTERVAL_MIN);
+    fn ping_silent_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
+        let delay = cx.settings.interval.max(PING_SWEEP_INTERVAL_MIN);
         if self.last_sweep.is_some_and(|swept_at| cx.now.since(swept_at) < delay) {
             return;
         }
         self.last_sweep = Some(cx.now);
         let is_silent = |id: &NodeId| {
             *id != cx.local_id
-                && cx.last_heard(*id).is_none_or(|last_heard| cx.now.since(last_heard) > RECENT_CONTACT_AGE)
+                && cx.last_heard(*id).is_none_or(|last_heard| cx.now.since(last_heard) > RECENT_CONTACT_AGE_MAX)
         };
         let mut silent: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(is_silent).collect();
         self.rng.shuffle(&mut silent);
-        silent.truncate(SWEEP_PEERS_MAX);
+        silent.truncate(PING_SWEEP_PEERS_MAX);
         for id in silent {
-            self.start_check(cx.now, id, out);
+            self.start_ping_check(cx.now, id, out);
         }
     }
 
     /// Handles a report that arrived indirectly. In direct mode this suggests a broken path if `id` has also been
     /// silent. A host that was never heard may be fake, and stays watched.
-    pub fn handle_indirect_report(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        let is_direct_mode = cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS;
+    pub fn handle_indirect_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
+        let is_direct_mode = cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS;
         let had_contact = cx.last_heard(id).is_some();
         if is_direct_mode && had_contact && !self.is_unresponsive(id) && cx.is_silent_for(id, SILENCE_THRESHOLD_MIN) {
             self.check_one_way_path(cx, id, out);
@@ -145,25 +145,25 @@ impl Reachability {
     }
 
     /// Checks a live peer that may not hear us. If it is unreachable, we need another watcher.
-    pub fn check_one_way_path(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn check_one_way_path(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
         if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {
-            self.start_check(cx.now, id, out);
+            self.start_ping_check(cx.now, id, out);
             self.reply_deadlines.insert(id, cx.now.after(PING_TIMEOUT));
         }
     }
 
     /// Starts a check: `id` is unreachable if it publishes later without having answered.
-    pub fn start_check(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
+    pub fn start_ping_check(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         if !self.is_unresponsive(id) {
-            self.checks.insert(id, (now.after(CHECK_PING_INTERVAL), PINGS_PER_CHECK - 1));
+            self.active_ping_checks.insert(id, (now.after(CHECK_PING_INTERVAL), PINGS_PER_CHECK - 1));
         }
         self.record_unanswered(id, now.after(PING_TIMEOUT));
         self.ping(id, out);
     }
 
     /// Handles a datagram from `id`, which need not be a response, and rechecks the path.
-    pub fn handle_datagram(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn handle_datagram(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         self.record_alive(cx, id, cx.now, out);
         if self.unreachable.get(&id).is_some_and(|pinged_at| cx.now.since(*pinged_at) >= RECHECK_INTERVAL) {
             self.ping_unreachable(cx.now, id, out);
@@ -172,17 +172,17 @@ impl Reachability {
 
     /// Records a response. Returns whether `id` had been unreachable.
     pub fn record_reply(&mut self, id: NodeId) -> bool {
-        self.checks.remove(&id);
+        self.active_ping_checks.remove(&id);
         self.unanswered_since.remove(&id);
         self.reply_deadlines.remove(&id);
         self.unreachable.remove(&id).is_some()
     }
 
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         if self.deadline().is_none() {
             return;
         }
-        self.retry_checks(cx.now, out);
+        self.send_due_check_pings(cx.now, out);
         let overdue: Vec<NodeId> =
             self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue {
@@ -199,17 +199,19 @@ impl Reachability {
         if let Some(id) = least_recently_pinged {
             self.ping_unreachable(cx.now, id, out);
         }
-        let delay = (cx.settings.interval / PING_INTERVAL_DIVISOR).clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
+        let delay = (cx.settings.interval / PINGS_PER_REPORT_INTERVAL).clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
         self.next_ping_at = least_recently_pinged.map(|_| cx.now.after(delay));
     }
 
-    fn retry_checks(&mut self, now: Timestamp, out: &mut Effects) {
+    fn send_due_check_pings(&mut self, now: Timestamp, out: &mut Effects) {
         let mut due_ids = Vec::new();
-        for (id, (next_ping, remaining)) in self.checks.iter_mut().filter(|(_, (next_ping, _))| *next_ping <= now) {
+        for (id, (next_ping, remaining)) in
+            self.active_ping_checks.iter_mut().filter(|(_, (next_ping, _))| *next_ping <= now)
+        {
             (*next_ping, *remaining) = (now.after(CHECK_PING_INTERVAL), *remaining - 1);
             due_ids.push(*id);
         }
-        self.checks.retain(|_, (_, remaining)| *remaining > 0);
+        self.active_ping_checks.retain(|_, (_, remaining)| *remaining > 0);
         due_ids.into_iter().for_each(|id| self.ping(id, out));
     }
 
@@ -238,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn live_peer_ignoring_pings_is_unreachable() {
+    fn live_peer_that_ignores_pings_is_marked_unreachable() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
         reachability.record_unanswered(id, fixture.now);
@@ -250,10 +252,10 @@ mod tests {
     }
 
     #[test]
-    fn check_stops_after_reply_or_eight_pings() {
+    fn reachability_check_stops_after_reply_or_eight_pings() {
         for (reply_after_pings, pings) in [(1, 1), (3, 3), (usize::MAX, 8)] {
             let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
-            reachability.start_check(fixture.now, fixture.id(2), &mut out);
+            reachability.start_ping_check(fixture.now, fixture.id(2), &mut out);
             for _ in 0..999 {
                 if out.len() == reply_after_pings {
                     reachability.record_reply(fixture.id(2));
@@ -277,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn first_unreachable_peer_triggers_ping_sweep() {
+    fn first_unreachable_peer_triggers_pings_to_silent_peers() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(6), reachability(), Effects::new());
         reachability.record_unanswered(fixture.id(2), fixture.now);
         fixture.advance_millis(1_500);
@@ -325,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_and_local_hosts_are_not_checked() {
+    fn unknown_and_local_hosts_get_no_reachability_check() {
         let (fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         reachability.check_one_way_path(&fixture.context(), NodeId::from_bytes([7; 6]), &mut out);
         reachability.check_one_way_path(&fixture.context(), fixture.id(0), &mut out);
@@ -333,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn indirect_report_from_silent_peer_starts_check() {
+    fn relayed_report_of_silent_peer_starts_reachability_check() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         fixture.advance_millis(25_000);
         reachability.handle_indirect_report(&fixture.context(), fixture.id(2), &mut out);

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::model::{Destination, Message, NodeId, Record, SeededRng, Timestamp};
 
-use super::heartbeat::WATCHERS;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use super::heartbeat::WATCHERS_PER_HOST;
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::roster::Host;
 use crate::cluster::rate_limit::TokenBucket;
 
@@ -21,8 +21,8 @@ const PING_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in direct mode, and
 /// otherwise relays, neighbours and watchers.
-const RECENT_CONTACT_PERCENT: u32 = 125;
-const RECENT_CONTACT_MIN: Duration = Duration::from_secs(5);
+const CONTACT_AGE_PERCENT_OF_INTERVAL: u32 = 125;
+const RECENT_CONTACT_WINDOW_MIN: Duration = Duration::from_secs(5);
 
 /// Rate limit for checks. Suspicions above the limit are accepted unchecked.
 const CHECKS_BURST: u32 = 32;
@@ -32,27 +32,27 @@ const CHECKS_REFILL_INTERVAL: Duration = Duration::from_millis(100);
 const CHECK_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Suspicions this close in time are copies that differ only by age rounding.
-const DUPLICATE_WINDOW: Duration = Duration::from_millis(500);
+const DUPLICATE_SUSPICION_WINDOW: Duration = Duration::from_millis(500);
 
 /// Maximum accusers corrected per suspect. Only forgery or a fragmented network yields more accusers than watchers.
 const ACCUSERS_MAX: usize = 16;
 
 /// Rate limit for reacting to stale suspicions, which any member can replay.
-const STALE_UPDATES_BURST: u32 = 4;
-const STALE_UPDATES_REFILL_INTERVAL: Duration = Duration::from_secs(1);
+const STALE_SUSPICION_BURST: u32 = 4;
+const STALE_SUSPICION_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Suspicions under verification.
 #[derive(Clone, Debug)]
 pub(crate) struct SuspicionChecks {
-    checks: BTreeMap<NodeId, Check>,
+    checks: BTreeMap<NodeId, SuspicionCheck>,
     rate_limit: TokenBucket,
-    stale_update_limit: TokenBucket,
+    stale_suspicion_rate_limit: TokenBucket,
     rng: SeededRng,
     deadline: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
-struct Check {
+struct SuspicionCheck {
     /// The accusers, possibly including us, and whether each has been sent the refutation.
     accusers: BTreeMap<NodeId, bool>,
     /// When the suspicion was raised, according to its first copy.
@@ -64,7 +64,7 @@ struct Check {
     is_suspect_notified: bool,
 }
 
-impl Check {
+impl SuspicionCheck {
     fn new(now: Timestamp, raised_at: Timestamp) -> Self {
         let expires_at = now.after(CHECK_LIFETIME);
         Self {
@@ -83,7 +83,7 @@ impl SuspicionChecks {
         Self {
             checks: BTreeMap::new(),
             rate_limit: TokenBucket::new(now, CHECKS_BURST, CHECKS_REFILL_INTERVAL),
-            stale_update_limit: TokenBucket::new(now, STALE_UPDATES_BURST, STALE_UPDATES_REFILL_INTERVAL),
+            stale_suspicion_rate_limit: TokenBucket::new(now, STALE_SUSPICION_BURST, STALE_SUSPICION_REFILL_INTERVAL),
             rng,
             deadline: None,
         }
@@ -94,7 +94,7 @@ impl SuspicionChecks {
     }
 
     fn update_deadline(&mut self) {
-        let check_deadline = |check: &Check| {
+        let check_deadline = |check: &SuspicionCheck| {
             if check.pings_sent < PINGS_PER_CHECK && !check.is_suspect_notified {
                 check.next_ping_at
             } else {
@@ -105,19 +105,20 @@ impl SuspicionChecks {
     }
 
     /// Whether `host` was heard recently enough to be presumed reachable.
-    fn is_reachable(cx: &Context, host: &Host) -> bool {
+    fn is_reachable(cx: &GossipContext, host: &Host) -> bool {
         let interval = cx.live_set.expiry(host).interval;
-        let contact_window = (interval * RECENT_CONTACT_PERCENT / 100).max(RECENT_CONTACT_MIN);
+        let contact_window = (interval * CONTACT_AGE_PERCENT_OF_INTERVAL / 100).max(RECENT_CONTACT_WINDOW_MIN);
         host.last_heard.is_some_and(|last_heard| cx.now.since(last_heard) <= contact_window)
     }
 
     /// Whether this host can verify a suspicion of `id` directly.
-    pub fn can_verify(&self, cx: &Context, id: NodeId) -> bool {
-        cx.roster.get(id).is_some_and(|host| Self::is_reachable(cx, host)) && self.rate_limit.ready_at() <= cx.now
+    pub fn can_verify_suspicion(&self, cx: &GossipContext, id: NodeId) -> bool {
+        cx.roster.get(id).is_some_and(|host| Self::is_reachable(cx, host))
+            && self.rate_limit.next_token_time() <= cx.now
     }
 
     /// Handles a received suspicion of `id`.
-    pub fn handle_suspicion(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn handle_suspicion(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let Some(host) = cx.roster.get(id) else { return };
         let Some((accuser, raised_at)) = host.suspicion.as_ref().map(|stored| (stored.record.by, stored.created_at))
         else {
@@ -128,12 +129,13 @@ impl SuspicionChecks {
         }
         let is_reachable = Self::is_reachable(cx, host);
         let (is_alive, is_refuted) = (host.last_heard > Some(raised_at), !host.has_unrefuted_suspicion());
-        let is_new = self.checks.get(&id).is_none_or(|check| raised_at > check.raised_at.after(DUPLICATE_WINDOW));
+        let is_new =
+            self.checks.get(&id).is_none_or(|check| raised_at > check.raised_at.after(DUPLICATE_SUSPICION_WINDOW));
         if is_new && !(is_reachable && self.rate_limit.try_take(cx.now)) {
             return;
         }
         if is_new {
-            self.checks.insert(id, Check::new(cx.now, raised_at));
+            self.checks.insert(id, SuspicionCheck::new(cx.now, raised_at));
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
         if check.accusers.len() < ACCUSERS_MAX {
@@ -149,13 +151,13 @@ impl SuspicionChecks {
 
     /// Handles a suspicion that is too many reports behind to accept. The watchers may have accepted it and would raise
     /// no other, so one is sent the latest report. It then renews the suspicion or learns that `id` is alive.
-    pub fn send_report_to_watcher(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        if cx.roster.active_suspicion(id).is_some() || !self.stale_update_limit.try_take(cx.now) {
+    pub fn send_report_to_watcher(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
+        if cx.roster.active_suspicion(id).is_some() || !self.stale_suspicion_rate_limit.try_take(cx.now) {
             return;
         }
         let (before, after) = cx.live_set.ring.split_at(cx.live_set.ring.partition_point(|other| *other <= id));
         let others = after.iter().chain(before).copied().filter(|other| ![id, cx.local_id].contains(other));
-        if let Some(watcher) = self.rng.choose(&others.take(WATCHERS).collect::<Vec<_>>()) {
+        if let Some(watcher) = self.rng.choose(&others.take(WATCHERS_PER_HOST).collect::<Vec<_>>()) {
             let records = cx.roster.report_of(cx.now, id).into_iter().collect();
             out.push(Effect::Send(Destination::Member(*watcher), Message::Bundle { records }));
         }
@@ -163,23 +165,23 @@ impl SuspicionChecks {
 
     /// Takes a token for renewing a stale suspicion.
     pub fn try_take_renewal_token(&mut self, now: Timestamp) -> bool {
-        self.stale_update_limit.try_take(now)
+        self.stale_suspicion_rate_limit.try_take(now)
     }
 
     /// Records our own suspicion, so that `id` is notified if it is heard again.
-    pub fn record_local_suspicion(&mut self, cx: &Context, id: NodeId) {
-        let check = self.checks.entry(id).or_insert_with(|| Check::new(cx.now, cx.now));
+    pub fn record_local_suspicion(&mut self, cx: &GossipContext, id: NodeId) {
+        let check = self.checks.entry(id).or_insert_with(|| SuspicionCheck::new(cx.now, cx.now));
         check.accusers.insert(cx.local_id, false);
         check.pings_sent = PINGS_PER_CHECK;
         self.update_deadline();
     }
 
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         if self.checks.is_empty() {
             self.deadline = None;
             return;
         }
-        let retention = (cx.live_set.median_interval * RECENT_CONTACT_PERCENT / 100).max(CHECK_LIFETIME);
+        let retention = (cx.live_set.median_interval * CONTACT_AGE_PERCENT_OF_INTERVAL / 100).max(CHECK_LIFETIME);
         let expired: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();
         for id in expired {
@@ -207,13 +209,13 @@ impl SuspicionChecks {
     }
 
     /// Handles a datagram from a suspect, which shows that it is alive.
-    pub fn handle_datagram(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn handle_datagram(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         if self.checks.get(&id).is_some_and(|check| !check.is_suspect_notified) {
             self.notify_suspect(cx, id, out);
         }
     }
 
-    fn notify_suspect(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    fn notify_suspect(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
         check.is_suspect_notified = true;
         let records: Vec<_> = cx.roster.unrefuted_suspicion_of(cx.now, id).into_iter().collect();
@@ -224,20 +226,20 @@ impl SuspicionChecks {
     }
 
     /// Handles a new record of `id`. A refutation is forwarded to the accusers, which might otherwise miss it.
-    pub fn handle_new_record(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn handle_new_record(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         if cx.roster.get(id).is_some_and(Host::has_unrefuted_suspicion) {
             return;
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
         if check.accusers.remove(&cx.local_id).is_some() {
-            retract(cx, id, out);
+            retract_suspicion(cx, id, out);
         }
         if check.is_suspect_notified {
             self.forward_refutation(cx, id, out);
         }
     }
 
-    fn forward_refutation(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    fn forward_refutation(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
         check.is_suspect_notified = true;
         for (accuser, is_notified) in check.accusers.iter_mut().filter(|(accuser, _)| **accuser != cx.local_id) {
@@ -251,7 +253,7 @@ impl SuspicionChecks {
 
 /// Retracts our suspicion. If we have not heard the suspect directly, the hosts that we notified may depend on us for
 /// its report.
-fn retract(cx: &Context, id: NodeId, out: &mut Effects) {
+fn retract_suspicion(cx: &GossipContext, id: NodeId, out: &mut Effects) {
     let Some(host) = cx.roster.get(id) else { return };
     let has_direct_contact = host.last_heard > host.suspicion.as_ref().map(|stored| stored.created_at);
     if let Some(report) = host.report.as_ref().filter(|_| !has_direct_contact) {
@@ -265,9 +267,9 @@ mod tests {
     use crate::cluster::gossip::context::fixture::{Fixture, recipients};
 
     /// Merges a new suspicion of host 2 by host 1.
-    fn accuse(fixture: &mut Fixture) -> NodeId {
+    fn add_suspicion(fixture: &mut Fixture) -> NodeId {
         let (id, accuser) = (fixture.id(2), fixture.id(1));
-        fixture.accuse(id, accuser);
+        fixture.add_suspicion(id, accuser);
         id
     }
 
@@ -288,7 +290,7 @@ mod tests {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(20_000);
-        let id = accuse(&mut fixture);
+        let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         for _ in 0..6 {
             fixture.advance_millis(150);
@@ -298,21 +300,21 @@ mod tests {
     }
 
     #[test]
-    fn long_silent_suspect_is_not_checked() {
+    fn long_silent_suspect_is_not_pinged() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(25_001);
-        let id = accuse(&mut fixture);
+        let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         assert_eq!((out, suspicions.deadline()), (Effects::new(), None));
     }
 
     #[test]
-    fn notifies_live_suspect_and_forwards_refutation() {
+    fn live_suspect_is_notified_and_its_refutation_forwarded() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
-        let id = accuse(&mut fixture);
+        let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         fixture.advance_millis(1);
         fixture.receive_from(2);
@@ -327,12 +329,12 @@ mod tests {
     }
 
     #[test]
-    fn accuser_broadcasts_indirectly_received_refutation() {
+    fn suspecting_host_broadcasts_relayed_refutation() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
         let (id, local_id) = (fixture.id(2), fixture.id(0));
-        fixture.accuse(id, local_id);
+        fixture.add_suspicion(id, local_id);
         suspicions.record_local_suspicion(&fixture.context(), id);
         fixture.advance_millis(10);
         fixture.publish_report(2);
@@ -341,11 +343,11 @@ mod tests {
     }
 
     #[test]
-    fn contact_expires_if_suspect_never_refutes() {
+    fn contact_with_suspect_is_discarded_without_refutation() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
-        let id = accuse(&mut fixture);
+        let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         fixture.advance_millis(1);
         fixture.receive_from(2);
@@ -377,7 +379,7 @@ mod tests {
         fixture.advance_millis(5_000);
         for host in 2..60 {
             let (id, accuser) = (fixture.id(host), fixture.id(1));
-            fixture.accuse(id, accuser);
+            fixture.add_suspicion(id, accuser);
             suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         }
         assert_eq!(recipients(&out, is_ping).len(), CHECKS_BURST as usize);

@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use crate::model::{SeededRng, Timestamp};
 
-use super::reconnect::Reconnect;
+use super::reconnect::Reconnector;
 use super::seeds::Seeds;
 use crate::cluster::gossip::Event;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 
 /// Hello period while no peer is known. It starts short and doubles, since a seed may start just after us.
 const HELLO_INTERVAL: Duration = Duration::from_secs(1);
 const HELLO_INTERVAL_INITIAL: Duration = Duration::from_millis(125);
 
 /// After this long without peers, hellos slow down.
-const HELLO_SLOWDOWN_AFTER: Duration = Duration::from_secs(60);
+const HELLO_SLOWDOWN_DELAY: Duration = Duration::from_secs(60);
 const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 
 /// A host is isolated after hearing no member for this long.
-const ISOLATED_AFTER: Duration = Duration::from_secs(10);
+const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Healing waits up to T divided by this for another event to wake the process.
-const HEAL_SLACK_DIVISOR: u32 = 20;
+const HEAL_SLACK_INTERVAL_DIVISOR: u32 = 20;
 
 /// Discovery timers and isolation state.
 #[derive(Clone, Debug)]
@@ -32,8 +32,8 @@ pub(crate) struct Discovery {
     /// Addresses that recently responded. They get no further hello for [`HELLO_INTERVAL`].
     recent_welcomes: BTreeMap<SocketAddr, Timestamp>,
     next_hello_at: Timestamp,
-    next_heal_at: Timestamp,
-    heal_round: u64,
+    next_partition_heal_time: Timestamp,
+    partition_heal_round: u64,
     /// When a member was last heard, or the start time if none was.
     last_heard: Timestamp,
     has_heard_member: bool,
@@ -46,8 +46,8 @@ impl Discovery {
             seeds: Seeds::new(now),
             recent_welcomes: BTreeMap::new(),
             next_hello_at: now,
-            next_heal_at: now.after(interval),
-            heal_round: 0,
+            next_partition_heal_time: now.after(interval),
+            partition_heal_round: 0,
             last_heard: now,
             has_heard_member: false,
             isolated: false,
@@ -64,16 +64,19 @@ impl Discovery {
     }
 
     /// From this time, any tick tries to heal partitions.
-    pub fn ready_at(&self) -> Timestamp {
-        self.next_heal_at
+    pub fn earliest_tick_time(&self) -> Timestamp {
+        self.next_partition_heal_time
     }
 
-    pub fn deadline(&self, cx: &Context) -> Timestamp {
+    pub fn deadline(&self, cx: &GossipContext) -> Timestamp {
         // A host with peers sends no hellos until it becomes isolated.
         let has_peers = !self.isolated && cx.live_set.live_ids.len() > 1;
-        let hello_deadline =
-            if has_peers { self.last_heard.after(ISOLATED_AFTER).max(self.next_hello_at) } else { self.next_hello_at };
-        let heal_deadline = self.next_heal_at.after(cx.settings.interval / HEAL_SLACK_DIVISOR);
+        let hello_deadline = if has_peers {
+            self.last_heard.after(ISOLATION_TIMEOUT).max(self.next_hello_at)
+        } else {
+            self.next_hello_at
+        };
+        let heal_deadline = self.next_partition_heal_time.after(cx.settings.interval / HEAL_SLACK_INTERVAL_DIVISOR);
         self.seeds.deadline().into_iter().fold(heal_deadline.min(hello_deadline), Timestamp::min)
     }
 
@@ -117,9 +120,9 @@ impl Discovery {
     }
 
     /// Updates the isolation state. Returns whether isolation has just begun.
-    pub fn detect_isolation(&mut self, cx: &Context, out: &mut Effects) -> bool {
+    pub fn detect_isolation(&mut self, cx: &GossipContext, out: &mut Effects) -> bool {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
-        let isolated = has_known_addresses && cx.now.since(self.last_heard) >= ISOLATED_AFTER;
+        let isolated = has_known_addresses && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
         let has_begun = isolated && !self.isolated;
         if has_begun {
             out.push(Effect::LogEvent(Event::Isolated));
@@ -134,16 +137,16 @@ impl Discovery {
     }
 
     /// Sends the hellos that are due. `absent_hosts` may have returned.
-    pub fn tick(&mut self, cx: &Context, rng: &mut SeededRng, absent_hosts: &Reconnect, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, rng: &mut SeededRng, absent_hosts: &Reconnector, out: &mut Effects) {
         if self.next_hello_at <= cx.now {
             let has_peers = cx.live_set.live_ids.iter().any(|id| *id != cx.local_id);
-            let alone_for = cx.now.since(self.last_heard);
-            let delay = if alone_for > HELLO_SLOWDOWN_AFTER {
+            let time_without_peers = cx.now.since(self.last_heard);
+            let delay = if time_without_peers > HELLO_SLOWDOWN_DELAY {
                 HELLO_INTERVAL_SLOW
             } else if has_peers {
                 HELLO_INTERVAL
             } else {
-                alone_for.clamp(HELLO_INTERVAL_INITIAL, HELLO_INTERVAL)
+                time_without_peers.clamp(HELLO_INTERVAL_INITIAL, HELLO_INTERVAL)
             };
             self.next_hello_at = cx.now.after(delay);
             if !has_peers || self.isolated {
@@ -155,8 +158,8 @@ impl Discovery {
                 self.send_hello(cx.now, seed, out);
             }
         }
-        if self.next_heal_at <= cx.now {
-            self.next_heal_at = cx.now.after(rng.jitter(cx.settings.interval, 5));
+        if self.next_partition_heal_time <= cx.now {
+            self.next_partition_heal_time = cx.now.after(rng.jitter(cx.settings.interval, 5));
             self.heal_partitions(cx, rng, absent_hosts, out);
         }
     }
@@ -165,12 +168,12 @@ impl Discovery {
     /// seeds.
     fn send_discovery_hellos(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         rng: &mut SeededRng,
-        absent_hosts: &Reconnect,
+        absent_hosts: &Reconnector,
         out: &mut Effects,
     ) {
-        self.seeds.start_sweep(cx.now, rng);
+        self.seeds.start_contacting_seeds(cx.now, rng);
         let mut addresses: Vec<SocketAddr> = self.seeds.responsive().collect();
         addresses.extend(absent_hosts.address_at(rng.below(absent_hosts.len())));
         let random_id = cx.roster.iter().nth(rng.below(cx.roster.len())).map(|(id, _)| id);
@@ -188,13 +191,19 @@ impl Discovery {
 
     /// Heals partitions: once per T, sends a hello to an absent seed and an absent host. Every second time that host is
     /// the most recently lost one.
-    fn heal_partitions(&mut self, cx: &Context, rng: &mut SeededRng, absent_hosts: &Reconnect, out: &mut Effects) {
-        self.heal_round += 1;
+    fn heal_partitions(
+        &mut self,
+        cx: &GossipContext,
+        rng: &mut SeededRng,
+        absent_hosts: &Reconnector,
+        out: &mut Effects,
+    ) {
+        self.partition_heal_round += 1;
         let seeds = self.seeds.addresses().iter().copied();
         let absent_seeds: Vec<SocketAddr> = seeds.filter(|seed| cx.live_host_at(*seed).is_none()).collect();
-        let use_most_recent = self.heal_round.is_multiple_of(2);
+        let use_most_recent = self.partition_heal_round.is_multiple_of(2);
         let absent_address = if use_most_recent {
-            absent_hosts.most_recent()
+            absent_hosts.most_recently_absent_address()
         } else {
             absent_hosts.address_at(rng.below(absent_hosts.len()))
         };
@@ -221,7 +230,7 @@ mod tests {
         from_millis: u128,
         until_millis: u128,
     ) -> Vec<u128> {
-        let (start, absent_hosts, mut rng) = (fixture.now, Reconnect::new(fixture.now), SeededRng::new(1));
+        let (start, absent_hosts, mut rng) = (fixture.now, Reconnector::new(fixture.now), SeededRng::new(1));
         let mut hello_times = Vec::new();
         loop {
             let elapsed_millis = fixture.now.since(start).as_millis();
@@ -251,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn hellos_slow_down_after_one_minute() {
+    fn discovery_hellos_slow_down_after_one_minute() {
         let mut fixture = Fixture::new(1);
         let hello_times = run_and_collect_hellos(&mut discovery_with_seed(&fixture), &mut fixture, 62_000, 112_000);
         assert_eq!(hello_times.len(), 5);
@@ -259,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn hellos_pause_for_one_second_after_welcome() {
+    fn hellos_pause_for_one_second_after_handshake_reply() {
         let mut fixture = Fixture::new(1);
         let mut discovery = discovery_with_seed(&fixture);
         discovery.suppress_hellos(fixture.now, seed());
@@ -267,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn detects_isolation_after_ten_silent_seconds() {
+    fn host_is_isolated_after_ten_seconds_without_traffic() {
         let mut fixture = Fixture::new(2);
         let (mut discovery, mut out) = (Discovery::new(fixture.now, HOUR), Effects::new());
         assert!(!discovery.record_member_contact(fixture.now));
@@ -290,7 +299,7 @@ mod tests {
         let mut out = Effects::new();
         for _ in 0..100 {
             discovery.record_member_contact(fixture.now);
-            discovery.tick(&fixture.context(), &mut SeededRng::new(1), &Reconnect::new(fixture.now), &mut out);
+            discovery.tick(&fixture.context(), &mut SeededRng::new(1), &Reconnector::new(fixture.now), &mut out);
             fixture.advance_millis(1_000);
         }
         assert_eq!(out, vec![Effect::SendHello(seed()); 4]);

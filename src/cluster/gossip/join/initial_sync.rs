@@ -8,7 +8,7 @@ use crate::model::{Destination, Message, NodeId, SeededRng, Timestamp};
 
 use crate::cluster::gossip::broadcast::relay::RecordRef;
 use crate::cluster::gossip::contacts;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::repair::digests::table_digest;
 
 /// Time between rounds.
@@ -22,7 +22,7 @@ const ROUNDS_MAX: u8 = 20;
 
 /// Peers per round, and the consecutive agreements that end the sync.
 const PEERS_PER_ROUND: usize = 3;
-const AGREEMENTS_REQUIRED: u8 = 3;
+const MATCHING_DIGESTS_REQUIRED: u8 = 3;
 
 /// Delay between our metadata and the request that follows it. A request that overtook the metadata would get only the
 /// small response allowed for non-members.
@@ -32,56 +32,62 @@ const REQUEST_DELAY: Duration = Duration::from_millis(5);
 const DELAYED_REQUESTS_MAX: usize = 256;
 
 /// Maximum recently discovered hosts kept as candidates for the next round.
-const DISCOVERED_MAX: usize = 256;
+const DISCOVERED_HOSTS_MAX: usize = 256;
 
 /// State of the initial sync.
 #[derive(Clone, Debug)]
 pub(crate) struct InitialSync {
     /// `None` once the table has converged.
-    progress: Option<Progress>,
+    progress: Option<SyncProgress>,
     /// When the last sync ended.
     ended_at: Timestamp,
-    discovered: Vec<NodeId>,
+    discovered_hosts: Vec<NodeId>,
     /// Peers that were sent our metadata since the last unproductive round.
-    introduced_peers: BTreeSet<NodeId>,
+    peers_sent_local_metadata: BTreeSet<NodeId>,
     /// Requests delayed by [`REQUEST_DELAY`].
     delayed_requests: VecDeque<(Timestamp, Destination, Message)>,
 }
 
 /// Progress of a running sync.
 #[derive(Clone, Copy, Debug)]
-struct Progress {
+struct SyncProgress {
     rounds_left: u8,
-    agreements: u8,
+    matching_digests: u8,
     next_round_at: Timestamp,
     /// Bitmap of the buckets requested in this round.
     requested_buckets: u64,
     /// Whether this round brought many metadata records.
-    is_productive: bool,
+    round_brought_many_records: bool,
 }
 
 /// What to do when a round is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RoundAction {
+pub(crate) enum SyncRoundAction {
     /// Compare digests with a few peers.
     Compare,
     /// Stop, because the round limit is reached.
     End,
 }
 
-impl Progress {
+impl SyncProgress {
     fn new(now: Timestamp) -> Self {
-        Self { rounds_left: ROUNDS_MAX, agreements: 0, next_round_at: now, requested_buckets: 0, is_productive: false }
+        Self {
+            rounds_left: ROUNDS_MAX,
+            matching_digests: 0,
+            next_round_at: now,
+            requested_buckets: 0,
+            round_brought_many_records: false,
+        }
     }
 }
 
 impl InitialSync {
     pub fn new(now: Timestamp) -> Self {
         Self {
-            progress: Some(Progress::new(now)),
+            progress: Some(SyncProgress::new(now)),
             ended_at: now,
-            discovered: Vec::new(),
-            introduced_peers: BTreeSet::new(),
+            discovered_hosts: Vec::new(),
+            peers_sent_local_metadata: BTreeSet::new(),
             delayed_requests: VecDeque::new(),
         }
     }
@@ -97,18 +103,18 @@ impl InitialSync {
 
     /// Starts a sync unless one is running.
     pub fn start(&mut self, now: Timestamp) {
-        self.progress.get_or_insert(Progress::new(now));
+        self.progress.get_or_insert(SyncProgress::new(now));
     }
 
     /// Ends the sync.
     pub fn finish(&mut self, now: Timestamp) {
         (self.progress, self.ended_at) = (None, now);
-        self.discovered.clear();
-        self.introduced_peers.clear();
+        self.discovered_hosts.clear();
+        self.peers_sent_local_metadata.clear();
     }
 
     /// Whether `record_ref` is a metadata record that arrived during the initial sync, as in a cluster-wide start.
-    pub fn was_synced(&self, cx: &Context, record_ref: &RecordRef) -> bool {
+    pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
         let until = if self.is_joining() { cx.now } else { self.ended_at };
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < until) else {
             return false;
@@ -118,17 +124,17 @@ impl InitialSync {
     }
 
     /// Records a newly discovered host as a sync candidate.
-    pub fn record_discovered(&mut self, id: NodeId) {
+    pub fn record_discovered_host(&mut self, id: NodeId) {
         if self.is_joining() {
-            if self.discovered.len() >= DISCOVERED_MAX {
-                self.discovered.remove(0);
+            if self.discovered_hosts.len() >= DISCOVERED_HOSTS_MAX {
+                self.discovered_hosts.remove(0);
             }
-            self.discovered.push(id);
+            self.discovered_hosts.push(id);
         }
     }
 
     /// Filters out buckets already requested in this round, since concurrent comparisons find the same differences.
-    pub fn filter_unrequested(&mut self, mut buckets: Vec<usize>) -> Vec<usize> {
+    pub fn filter_unrequested_buckets(&mut self, mut buckets: Vec<usize>) -> Vec<usize> {
         if let Some(progress) = &mut self.progress {
             buckets.retain(|bucket| progress.requested_buckets & 1 << bucket == 0);
             progress.requested_buckets |=
@@ -138,23 +144,23 @@ impl InitialSync {
     }
 
     /// Starts the next round if it is due and a peer is known.
-    pub fn start_round_if_due(&mut self, cx: &Context) -> Option<RoundAction> {
+    pub fn start_round_if_due(&mut self, cx: &GossipContext) -> Option<SyncRoundAction> {
         let progress = self.progress.as_mut().filter(|progress| progress.next_round_at <= cx.now)?;
         (progress.next_round_at, progress.requested_buckets) = (cx.now.after(ROUND_INTERVAL), 0);
-        if !std::mem::take(&mut progress.is_productive) {
+        if !std::mem::take(&mut progress.round_brought_many_records) {
             // Our metadata may have been lost.
-            self.introduced_peers.clear();
+            self.peers_sent_local_metadata.clear();
         }
         if cx.live_set.live_ids.iter().all(|id| *id == cx.local_id) {
             return None;
         }
         let rounds_left = progress.rounds_left.checked_sub(1);
         progress.rounds_left = rounds_left.unwrap_or_default();
-        Some(if rounds_left.is_some() { RoundAction::Compare } else { RoundAction::End })
+        Some(if rounds_left.is_some() { SyncRoundAction::Compare } else { SyncRoundAction::End })
     }
 
     /// Sends our digest to a few peers, favouring recently discovered ones.
-    pub fn send_digests(&mut self, cx: &Context, rng: &mut SeededRng, out: &mut Effects) {
+    pub fn send_digests(&mut self, cx: &GossipContext, rng: &mut SeededRng, out: &mut Effects) {
         let hash = table_digest(cx);
         for peer in self.pick_peers(cx, rng) {
             self.schedule_request(cx, Destination::Member(peer), Message::CardHash { hash, confirm: true }, out);
@@ -162,12 +168,18 @@ impl InitialSync {
     }
 
     /// Schedules a request, preceded by our metadata if the peer may not have it.
-    pub fn schedule_request(&mut self, cx: &Context, destination: Destination, request: Message, out: &mut Effects) {
-        let is_introduced = match destination {
-            Destination::Member(id) => !self.introduced_peers.insert(id),
+    pub fn schedule_request(
+        &mut self,
+        cx: &GossipContext,
+        destination: Destination,
+        request: Message,
+        out: &mut Effects,
+    ) {
+        let was_sent_local_metadata = match destination {
+            Destination::Member(id) => !self.peers_sent_local_metadata.insert(id),
             Destination::Stranger { .. } => false,
         };
-        if !is_introduced {
+        if !was_sent_local_metadata {
             let records = cx.roster.metadata_and_reports(cx.now, [cx.local_id]);
             out.push(Effect::Send(destination, Message::Bundle { records }));
         }
@@ -189,19 +201,19 @@ impl InitialSync {
     /// peer sends the whole table.
     pub fn distribute_requests(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         rng: &mut SeededRng,
         responder: Destination,
         requests: Vec<Message>,
         out: &mut Effects,
     ) {
-        let should_distribute = requests.len() > AGREEMENTS_REQUIRED as usize;
+        let should_distribute = requests.len() > MATCHING_DIGESTS_REQUIRED as usize;
         // After a partition, `responder` may be the only peer that has the missing metadata records.
         let responder_index = rng.below(requests.len());
         for (index, request) in requests.into_iter().enumerate() {
             let contact = match request {
                 Message::AskCards { from, to, .. } if should_distribute && index != responder_index => {
-                    contacts::pick_in_range(cx, rng, from, to)
+                    contacts::pick_contact_in_id_range(cx, rng, from, to)
                 }
                 _ => None,
             };
@@ -215,15 +227,19 @@ impl InitialSync {
     }
 
     /// Picks distinct peers, half of them near recently discovered hosts, preferring contacts.
-    fn pick_peers(&self, cx: &Context, rng: &mut SeededRng) -> Vec<NodeId> {
+    fn pick_peers(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<NodeId> {
         let mut peers = Vec::with_capacity(PEERS_PER_ROUND);
         for attempt in 0..4 * PEERS_PER_ROUND {
-            let candidates =
-                if attempt % 2 == 0 && !self.discovered.is_empty() { &self.discovered } else { &cx.live_set.live_ids };
+            let candidates = if attempt % 2 == 0 && !self.discovered_hosts.is_empty() {
+                &self.discovered_hosts
+            } else {
+                &cx.live_set.live_ids
+            };
             let Some(random_id) = rng.choose(candidates).copied() else { break };
             // Our own group must learn of us, because other hosts fetch our metadata from it.
             let target_id = if attempt == 0 { cx.local_id } else { random_id };
-            let id = contacts::pick_in_group(cx, rng, target_id, |id| !peers.contains(&id)).unwrap_or(random_id);
+            let id =
+                contacts::pick_contact_in_group(cx, rng, target_id, |id| !peers.contains(&id)).unwrap_or(random_id);
             if id != cx.local_id && !peers.contains(&id) && cx.live_set.is_live(id) {
                 peers.push(id);
             }
@@ -235,24 +251,24 @@ impl InitialSync {
     }
 
     /// Counts an agreement from one of `peer_count` peers. Returns whether the sync is complete.
-    pub fn record_agreement(&mut self, peer_count: usize) -> bool {
-        let required = u8::try_from(peer_count).unwrap_or(u8::MAX).min(AGREEMENTS_REQUIRED);
+    pub fn record_matching_digest(&mut self, peer_count: usize) -> bool {
+        let required = u8::try_from(peer_count).unwrap_or(u8::MAX).min(MATCHING_DIGESTS_REQUIRED);
         self.progress.as_mut().is_some_and(|progress| {
-            progress.agreements += 1;
-            progress.agreements >= required
+            progress.matching_digests += 1;
+            progress.matching_digests >= required
         })
     }
 
     /// Resets the count of consecutive agreements.
-    pub fn reset_agreements(&mut self) {
-        self.progress.iter_mut().for_each(|progress| progress.agreements = 0);
+    pub fn reset_matching_digests(&mut self) {
+        self.progress.iter_mut().for_each(|progress| progress.matching_digests = 0);
     }
 
     /// Brings the next round forward after a response with many new metadata records.
     pub fn expedite_next_round(&mut self, now: Timestamp) {
         let soon = now.after(FAST_ROUND_INTERVAL);
         if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next_round_at > soon) {
-            (progress.next_round_at, progress.is_productive) = (soon, true);
+            (progress.next_round_at, progress.round_brought_many_records) = (soon, true);
             progress.rounds_left = (progress.rounds_left + 1).min(ROUNDS_MAX);
         }
     }
@@ -264,10 +280,10 @@ mod tests {
     use crate::cluster::gossip::context::fixture::{Fixture, recipients};
 
     #[test]
-    fn sync_ends_after_twenty_rounds() {
+    fn initial_sync_ends_after_twenty_rounds() {
         let mut fixture = Fixture::new(3);
         let (start, mut initial_sync, mut rounds) = (fixture.now, InitialSync::new(fixture.now), Vec::new());
-        while rounds.last().is_none_or(|(_, action)| *action == RoundAction::Compare) {
+        while rounds.last().is_none_or(|(_, action)| *action == SyncRoundAction::Compare) {
             fixture.now = initial_sync.deadline().unwrap();
             rounds.extend(
                 initial_sync
@@ -275,11 +291,11 @@ mod tests {
                     .map(|action| (fixture.now.since(start).as_millis(), action)),
             );
         }
-        assert_eq!((rounds.len(), rounds[1].0, rounds[20]), (21, 500, (10_000, RoundAction::End)));
+        assert_eq!((rounds.len(), rounds[1].0, rounds[20]), (21, 500, (10_000, SyncRoundAction::End)));
     }
 
     #[test]
-    fn rounds_are_not_counted_without_peers() {
+    fn initial_sync_does_not_expire_without_peers() {
         let mut fixture = Fixture::new(1);
         let mut initial_sync = InitialSync::new(fixture.now);
         for _ in 0..50 {
@@ -288,29 +304,29 @@ mod tests {
         }
         let two_hosts = Fixture::new(2);
         assert_eq!(
-            initial_sync.start_round_if_due(&Context { now: fixture.now, ..two_hosts.context() }),
-            Some(RoundAction::Compare)
+            initial_sync.start_round_if_due(&GossipContext { now: fixture.now, ..two_hosts.context() }),
+            Some(SyncRoundAction::Compare)
         );
     }
 
     #[test]
-    fn sync_needs_three_consecutive_agreements() {
+    fn initial_sync_ends_after_three_matching_digests_in_a_row() {
         let now = Timestamp::ZERO;
         let mut initial_sync = InitialSync::new(now);
-        assert_eq!([(); 2].map(|()| initial_sync.record_agreement(9)), [false, false]);
-        initial_sync.reset_agreements();
-        assert_eq!([(); 3].map(|()| initial_sync.record_agreement(9)), [false, false, true]);
-        assert!(InitialSync::new(now).record_agreement(1));
+        assert_eq!([(); 2].map(|()| initial_sync.record_matching_digest(9)), [false, false]);
+        initial_sync.reset_matching_digests();
+        assert_eq!([(); 3].map(|()| initial_sync.record_matching_digest(9)), [false, false, true]);
+        assert!(InitialSync::new(now).record_matching_digest(1));
         initial_sync.finish(now);
-        assert!(!initial_sync.record_agreement(1) && !initial_sync.is_joining());
+        assert!(!initial_sync.record_matching_digest(1) && !initial_sync.is_joining());
     }
 
     #[test]
-    fn productive_rounds_are_faster_and_not_counted() {
+    fn new_records_speed_up_and_extend_initial_sync() {
         let mut fixture = Fixture::new(3);
         let mut initial_sync = InitialSync::new(fixture.now);
         for _ in 0..100 {
-            assert_eq!(initial_sync.start_round_if_due(&fixture.context()), Some(RoundAction::Compare));
+            assert_eq!(initial_sync.start_round_if_due(&fixture.context()), Some(SyncRoundAction::Compare));
             initial_sync.expedite_next_round(fixture.now);
             assert_eq!(initial_sync.deadline(), Some(fixture.now.after(Duration::from_millis(100))));
             fixture.advance_millis(100);
@@ -318,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_sent_once_before_delayed_requests() {
+    fn local_metadata_is_sent_once_before_sync_requests() {
         let mut fixture = Fixture::new(2);
         let (destination, mut initial_sync) = (Destination::Member(fixture.id(1)), InitialSync::new(fixture.now));
         let (mut out, is_introduction) =

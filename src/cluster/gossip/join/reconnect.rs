@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use crate::model::{NodeId, Timestamp};
 
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::rate_limit::TokenBucket;
 
 /// Peers that retry each absent host. One of them may be unreachable or absent too.
-const RETRYING_PEERS: usize = 2;
+const RETRYING_PEERS_PER_ABSENT_HOST: usize = 2;
 
 /// Retry period. Two peers half a period apart leave over a second of the two-second rejoin target for the sync.
 const RETRY_INTERVAL: Duration = Duration::from_millis(900);
 
 /// The period grows to the absence divided by this: unchanged for an hour, under ten seconds after a night. Each hello
 /// to a powered-off host causes an ARP or neighbour discovery broadcast.
-const BACKOFF_DIVISOR: u32 = 4_000;
+const ABSENCE_TO_RETRY_DELAY_RATIO: u32 = 4_000;
 
 /// How often a host rechecks whether it is responsible for the retries.
-const ROLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_DUTY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Overall rate limit. If many hosts are absent, each is retried less often.
 const HELLOS_BURST: u32 = 10;
@@ -31,15 +31,15 @@ const HELLOS_REFILL_INTERVAL: Duration = Duration::from_millis(100);
 const ABSENT_HOSTS_MAX: usize = 1_024;
 
 /// Rate limit for hellos in response to datagrams for a previous session.
-const STRAY_BURST: u32 = 4;
-const STRAY_REFILL_INTERVAL: Duration = Duration::from_millis(250);
+const UNKNOWN_SENDER_REPLY_BURST: u32 = 4;
+const UNKNOWN_SENDER_REFILL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Addresses of suspect, dead and departed hosts, kept longer than their table entries.
 #[derive(Clone, Debug)]
-pub(crate) struct Reconnect {
+pub(crate) struct Reconnector {
     absent_hosts: BTreeMap<SocketAddr, AbsentHost>,
     rate_limit: TokenBucket,
-    stray_limit: TokenBucket,
+    unknown_sender_rate_limit: TokenBucket,
     deadline: Option<Timestamp>,
 }
 
@@ -49,15 +49,19 @@ struct AbsentHost {
     absent_since: Timestamp,
     next_retry_at: Timestamp,
     /// Whether the initial stagger has been applied.
-    is_staggered: bool,
+    is_first_retry_staggered: bool,
 }
 
-impl Reconnect {
+impl Reconnector {
     pub fn new(now: Timestamp) -> Self {
         Self {
             absent_hosts: BTreeMap::new(),
             rate_limit: TokenBucket::new(now, HELLOS_BURST, HELLOS_REFILL_INTERVAL),
-            stray_limit: TokenBucket::new(now, STRAY_BURST, STRAY_REFILL_INTERVAL),
+            unknown_sender_rate_limit: TokenBucket::new(
+                now,
+                UNKNOWN_SENDER_REPLY_BURST,
+                UNKNOWN_SENDER_REFILL_INTERVAL,
+            ),
             deadline: None,
         }
     }
@@ -81,7 +85,7 @@ impl Reconnect {
             self.absent_hosts.remove(&oldest);
         }
         self.absent_hosts
-            .insert(address, AbsentHost { id, absent_since: now, next_retry_at: now, is_staggered: false });
+            .insert(address, AbsentHost { id, absent_since: now, next_retry_at: now, is_first_retry_staggered: false });
         self.deadline = Some(now);
     }
 
@@ -100,11 +104,11 @@ impl Reconnect {
     }
 
     /// The most recently lost address.
-    pub fn most_recent(&self) -> Option<SocketAddr> {
+    pub fn most_recently_absent_address(&self) -> Option<SocketAddr> {
         self.absent_hosts.iter().max_by_key(|(_, absent)| absent.absent_since).map(|(address, _)| *address)
     }
 
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         if self.deadline.is_none_or(|deadline| deadline > cx.now) {
             return;
         }
@@ -115,23 +119,23 @@ impl Reconnect {
         let mut resume_at = None;
         for (address, absent) in overdue {
             let absence = cx.now.since(absent.absent_since);
-            let delay = RETRY_INTERVAL.max(absence / BACKOFF_DIVISOR);
-            let next_retry_at = match retry_rank(cx, absent) {
+            let delay = RETRY_INTERVAL.max(absence / ABSENCE_TO_RETRY_DELAY_RATIO);
+            let next_retry_at = match position_among_retrying_peers(cx, absent) {
                 // The second peer runs half a period behind the first.
-                Some(1) if !absent.is_staggered => cx.now.after(delay / 2),
+                Some(1) if !absent.is_first_retry_staggered => cx.now.after(delay / 2),
                 Some(_) if self.rate_limit.try_take(cx.now) => {
                     out.push(Effect::SendHello(address));
                     cx.now.after(delay)
                 }
                 Some(_) => {
-                    resume_at = Some(self.rate_limit.ready_at());
+                    resume_at = Some(self.rate_limit.next_token_time());
                     break;
                 }
-                None => cx.now.after(delay.max(ROLE_CHECK_INTERVAL)),
+                None => cx.now.after(delay.max(RETRY_DUTY_CHECK_INTERVAL)),
             };
             if let Some(absent) = self.absent_hosts.get_mut(&address) {
                 absent.next_retry_at = next_retry_at;
-                absent.is_staggered = true;
+                absent.is_first_retry_staggered = true;
             }
         }
         self.deadline = resume_at.or_else(|| self.absent_hosts.values().map(|absent| absent.next_retry_at).min());
@@ -139,9 +143,9 @@ impl Reconnect {
 
     /// Handles a datagram encrypted for another session. Its sender probably knew us before a restart, so a host
     /// without peers replies with a hello.
-    pub fn handle_stray(&mut self, cx: &Context, source: SocketAddr, out: &mut Effects) {
+    pub fn handle_unknown_sender(&mut self, cx: &GossipContext, source: SocketAddr, out: &mut Effects) {
         let has_peers = cx.live_set.live_ids.iter().any(|id| *id != cx.local_id);
-        if (!has_peers || cx.is_isolated) && self.stray_limit.try_take(cx.now) {
+        if (!has_peers || cx.is_isolated) && self.unknown_sender_rate_limit.try_take(cx.now) {
             // Everything except replies is sent from the listening port plus one.
             let port = if source.port() == cx.endpoint.port { source.port() } else { source.port().saturating_sub(1) };
             out.push(Effect::SendHello(SocketAddr::new(source.ip(), port)));
@@ -151,14 +155,14 @@ impl Reconnect {
 
 /// Our position among the peers responsible for `absent`, if any. Only peers that were present when it disappeared can
 /// remember it.
-fn retry_rank(cx: &Context, absent: AbsentHost) -> Option<usize> {
+fn position_among_retrying_peers(cx: &GossipContext, absent: AbsentHost) -> Option<usize> {
     let ring = &cx.live_set.ring;
     let first = ring.partition_point(|id| *id < absent.id);
     let successors = ring[first..].iter().chain(&ring[..first]).copied();
     let knew_host = |id: &NodeId| {
         *id == cx.local_id || cx.roster.get(*id).is_some_and(|host| host.session_first_seen() <= absent.absent_since)
     };
-    successors.filter(knew_host).take(RETRYING_PEERS).position(|id| id == cx.local_id)
+    successors.filter(knew_host).take(RETRYING_PEERS_PER_ABSENT_HOST).position(|id| id == cx.local_id)
 }
 
 #[cfg(test)]
@@ -173,7 +177,7 @@ mod tests {
     /// Times, in milliseconds, at which host 0 sends hellos in the first `seconds` after host `absent_index`
     /// disappears.
     fn collect_hello_times(mut fixture: Fixture, absent_index: usize, seconds: u64) -> Vec<u128> {
-        let (start, mut reconnect) = (fixture.now, Reconnect::new(fixture.now));
+        let (start, mut reconnect) = (fixture.now, Reconnector::new(fixture.now));
         fixture.live_set.ring.remove(absent_index);
         reconnect.mark_absent(fixture.now, fixture.id(absent_index), address(9));
         let mut hello_times = Vec::new();
@@ -194,9 +198,9 @@ mod tests {
     }
 
     #[test]
-    fn retry_interval_grows_with_absence() {
+    fn reconnect_interval_grows_while_host_is_absent() {
         let mut fixture = Fixture::new(3);
-        let mut reconnect = Reconnect::new(fixture.now);
+        let mut reconnect = Reconnector::new(fixture.now);
         reconnect.mark_absent(fixture.now, fixture.id(2), address(9));
         fixture.live_set.ring.pop();
         fixture.advance_millis(4_000_000);
@@ -207,7 +211,7 @@ mod tests {
     #[test]
     fn reconnect_hellos_are_rate_limited() {
         let mut fixture = Fixture::new(2);
-        let (start, mut reconnect) = (fixture.now, Reconnect::new(fixture.now));
+        let (start, mut reconnect) = (fixture.now, Reconnector::new(fixture.now));
         for host in 0..50 {
             reconnect.mark_absent(fixture.now, fixture.id(1), address(host));
         }
@@ -224,9 +228,9 @@ mod tests {
     }
 
     #[test]
-    fn retries_stop_when_host_returns() {
+    fn reconnect_attempts_stop_when_host_returns() {
         let fixture = Fixture::new(2);
-        let (mut reconnect, mut out) = (Reconnect::new(fixture.now), Effects::new());
+        let (mut reconnect, mut out) = (Reconnector::new(fixture.now), Effects::new());
         reconnect.mark_absent(fixture.now, fixture.id(1), address(1));
         reconnect.mark_returned(address(1));
         reconnect.tick(&fixture.context(), &mut out);
@@ -234,15 +238,15 @@ mod tests {
     }
 
     #[test]
-    fn host_without_peers_answers_strays_with_limited_hellos() {
+    fn lone_host_sends_rate_limited_hellos_to_unknown_senders() {
         let (single_host, two_hosts) = (Fixture::new(1), Fixture::new(2));
-        let (mut reconnect, mut out) = (Reconnect::new(single_host.now), Effects::new());
-        reconnect.handle_stray(&two_hosts.context(), address(1), &mut out);
+        let (mut reconnect, mut out) = (Reconnector::new(single_host.now), Effects::new());
+        reconnect.handle_unknown_sender(&two_hosts.context(), address(1), &mut out);
         assert_eq!(out, []);
-        reconnect.handle_stray(&single_host.context(), address(1), &mut out);
-        reconnect.handle_stray(&single_host.context(), ([10, 0, 0, 2], 1289).into(), &mut out);
+        reconnect.handle_unknown_sender(&single_host.context(), address(1), &mut out);
+        reconnect.handle_unknown_sender(&single_host.context(), ([10, 0, 0, 2], 1289).into(), &mut out);
         assert_eq!(out, [Effect::SendHello(address(1)), Effect::SendHello(address(2))]);
-        (3..9).for_each(|host| reconnect.handle_stray(&single_host.context(), address(host), &mut out));
-        assert_eq!(out.len(), STRAY_BURST as usize);
+        (3..9).for_each(|host| reconnect.handle_unknown_sender(&single_host.context(), address(host), &mut out));
+        assert_eq!(out.len(), UNKNOWN_SENDER_REPLY_BURST as usize);
     }
 }

@@ -10,7 +10,7 @@ use crate::model::{SeededRng, Timestamp};
 use crate::cluster::rate_limit::TokenBucket;
 
 /// Batch size, which covers a typical list.
-const BATCH_SIZE: usize = 16;
+const SEEDS_PER_BATCH: usize = 16;
 
 /// Time between batches.
 const BATCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -68,7 +68,7 @@ impl Seeds {
     }
 
     /// Starts a sweep of the unresponsive seeds unless one is running.
-    pub fn start_sweep(&mut self, now: Timestamp, rng: &mut SeededRng) {
+    pub fn start_contacting_seeds(&mut self, now: Timestamp, rng: &mut SeededRng) {
         if self.remaining.is_empty() {
             self.remaining = self.addresses.iter().copied().filter(|seed| !self.responsive.contains(seed)).collect();
             rng.shuffle(&mut self.remaining);
@@ -87,10 +87,10 @@ impl Seeds {
             return Vec::new();
         }
         let mut batch = Vec::new();
-        while batch.len() < BATCH_SIZE && !self.remaining.is_empty() && self.rate_limit.try_take(now) {
+        while batch.len() < SEEDS_PER_BATCH && !self.remaining.is_empty() && self.rate_limit.try_take(now) {
             batch.extend(self.remaining.pop());
         }
-        let next_batch_at = if batch.len() < BATCH_SIZE { self.rate_limit.ready_at() } else { now };
+        let next_batch_at = if batch.len() < SEEDS_PER_BATCH { self.rate_limit.next_token_time() } else { now };
         self.deadline = (!self.remaining.is_empty()).then(|| next_batch_at.max(now.after(BATCH_INTERVAL)));
         batch
     }
@@ -109,9 +109,9 @@ mod tests {
     }
 
     /// When each seed is contacted, in milliseconds after `start_millis`.
-    fn run_sweep(seeds: &mut Seeds, start_millis: u64) -> Vec<(u64, SocketAddr)> {
+    fn contact_all_seeds(seeds: &mut Seeds, start_millis: u64) -> Vec<(u64, SocketAddr)> {
         let mut contacted = Vec::new();
-        seeds.start_sweep(at_millis(start_millis), &mut SeededRng::new(7));
+        seeds.start_contacting_seeds(at_millis(start_millis), &mut SeededRng::new(7));
         for millis in start_millis.. {
             contacted.extend(seeds.next_batch(at_millis(millis)).into_iter().map(|seed| (millis - start_millis, seed)));
             if seeds.deadline().is_none() {
@@ -122,21 +122,23 @@ mod tests {
     }
 
     #[test]
-    fn sweeps_300_seeds_in_batches_within_two_seconds() {
+    fn all_300_seeds_are_contacted_within_two_seconds() {
         let mut list = Seeds::new(at_millis(0));
         list.set(seeds(300));
-        let contacted = run_sweep(&mut list, 0);
+        let contacted = contact_all_seeds(&mut list, 0);
         let distinct: BTreeSet<SocketAddr> = contacted.iter().map(|(_, seed)| *seed).collect();
         assert_eq!((contacted.len(), distinct.len()), (300, 300));
         assert!(contacted.last().unwrap().0 <= 1_600, "{:?}", contacted.last());
         for (millis, _) in &contacted {
-            assert!(contacted.iter().filter(|(other, _)| other == millis).count() <= BATCH_SIZE);
+            assert!(contacted.iter().filter(|(other, _)| other == millis).count() <= SEEDS_PER_BATCH);
         }
         // Across repeated sweeps, three seconds of hellos must fit the send buffer.
         let mut all_times: Vec<u64> = contacted.iter().map(|(millis, _)| *millis).collect();
         for _ in 0..5 {
             let start_millis = all_times.last().unwrap() + 1_000;
-            all_times.extend(run_sweep(&mut list, start_millis).into_iter().map(|(millis, _)| start_millis + millis));
+            all_times.extend(
+                contact_all_seeds(&mut list, start_millis).into_iter().map(|(millis, _)| start_millis + millis),
+            );
         }
         let buffered_count =
             |end: &u64| all_times.iter().filter(|millis| **millis <= *end && **millis + 3_000 > *end).count();
@@ -145,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn short_list_is_one_batch_without_responsive_seeds() {
+    fn short_seed_list_is_one_batch_that_omits_responsive_seeds() {
         let mut list = Seeds::new(at_millis(0));
         list.set(seeds(16));
-        assert!(run_sweep(&mut list, 0).iter().all(|(millis, _)| *millis == 0));
+        assert!(contact_all_seeds(&mut list, 0).iter().all(|(millis, _)| *millis == 0));
         list.record_welcome(seeds(16)[3]);
         list.record_welcome(seeds(17)[16]);
         assert_eq!(list.responsive().collect::<Vec<_>>(), [seeds(16)[3]]);
-        assert_eq!(run_sweep(&mut list, 5_000).len(), 15);
+        assert_eq!(contact_all_seeds(&mut list, 5_000).len(), 15);
         list.set(seeds(2));
         assert_eq!((list.responsive().count(), list.addresses().len(), list.deadline()), (0, 2, None));
     }

@@ -1,4 +1,4 @@
-//! Runs the protocol components against a [`Context`] and applies their effects.
+//! Runs the protocol components against a [`GossipContext`] and applies their effects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use crate::model::{Destination, Message, Record, RecordKind, SeededRng, Timestam
 
 use super::Node;
 use crate::cluster::gossip::broadcast::outbox::Outbox;
-use crate::cluster::gossip::broadcast::relay::{Fanout, Relay};
+use crate::cluster::gossip::broadcast::relay::{BroadcastSender, Relay};
 use crate::cluster::gossip::broadcast::relay_selector::RelaySelector;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::diagnostics::Diagnostics;
 use crate::cluster::gossip::failure::heartbeat::FailureDetector;
 use crate::cluster::gossip::failure::indirect_probe::IndirectProbes;
@@ -17,45 +17,45 @@ use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::failure::suspicion::SuspicionChecks;
 use crate::cluster::gossip::join::discovery::Discovery;
 use crate::cluster::gossip::join::initial_sync::InitialSync;
-use crate::cluster::gossip::join::reconnect::Reconnect;
+use crate::cluster::gossip::join::reconnect::Reconnector;
 use crate::cluster::gossip::local::LocalHost;
 use crate::cluster::gossip::repair::digests::DigestSync;
 use crate::cluster::gossip::repair::reports::ReportRepair;
-use crate::cluster::gossip::repair::stale_owner::StaleOwners;
+use crate::cluster::gossip::repair::stale_owner::StaleRecordNotifier;
 use crate::cluster::gossip::state::incarnation::IncarnationClock;
 use crate::cluster::gossip::state::live_set::LiveSet;
-use crate::cluster::gossip::state::roster::{Roster, Stored};
+use crate::cluster::gossip::state::roster::{Roster, StoredRecord};
 use crate::cluster::gossip::validate::address::AddressValidator;
-use crate::cluster::gossip::validate::corroboration::Corroboration;
+use crate::cluster::gossip::validate::corroboration::HostVerifier;
 use crate::cluster::gossip::validate::signatures::RecordVerifier;
-use crate::cluster::gossip::{Output, Settings};
+use crate::cluster::gossip::{NodeOutput, Settings};
 
 /// The protocol components, each of which owns its state.
 #[derive(Clone, Debug)]
-pub(super) struct Components {
+pub(super) struct NodeComponents {
     /// Random generator shared by the components that have none.
     pub rng: SeededRng,
     pub local_host: LocalHost,
     pub verifier: RecordVerifier,
-    pub stale_owners: StaleOwners,
+    pub stale_owners: StaleRecordNotifier,
     pub detector: FailureDetector,
     pub indirect_probes: IndirectProbes,
     pub suspicions: SuspicionChecks,
     pub reachability: Reachability,
     pub relay_selector: RelaySelector,
-    pub reconnect: Reconnect,
+    pub reconnect: Reconnector,
     pub discovery: Discovery,
     pub initial_sync: InitialSync,
     pub diagnostics: Diagnostics,
     pub report_repair: ReportRepair,
     pub validator: AddressValidator,
-    pub corroboration: Corroboration,
+    pub corroboration: HostVerifier,
     pub digest_sync: DigestSync,
     pub relay: Relay,
     pub outbox: Outbox,
 }
 
-impl Components {
+impl NodeComponents {
     pub fn new(now: Timestamp, local_host: LocalHost, interval: Duration, seed: u64) -> Self {
         let mut rng = SeededRng::new(seed);
         // Separate generators keep these components from disturbing each other's random sequences.
@@ -67,19 +67,19 @@ impl Components {
             rng,
             local_host,
             verifier: RecordVerifier::default(),
-            stale_owners: StaleOwners::default(),
+            stale_owners: StaleRecordNotifier::default(),
             detector,
             indirect_probes: IndirectProbes::default(),
             suspicions,
             reachability,
             relay_selector,
-            reconnect: Reconnect::new(now),
+            reconnect: Reconnector::new(now),
             discovery: Discovery::new(now, interval),
             initial_sync: InitialSync::new(now),
             diagnostics: Diagnostics::default(),
             report_repair: ReportRepair::new(now),
             validator: AddressValidator::default(),
-            corroboration: Corroboration::new(now),
+            corroboration: HostVerifier::new(now),
             digest_sync: DigestSync::new(now),
             relay: Relay::new(now),
             outbox: Outbox::default(),
@@ -87,33 +87,40 @@ impl Components {
     }
 
     /// The earliest time at which a timer may run ahead of its deadline.
-    pub fn ready_at(&self) -> Timestamp {
-        self.local_host.ready_at().min(self.report_repair.ready_at()).min(self.discovery.ready_at())
+    pub fn earliest_tick_time(&self) -> Timestamp {
+        self.local_host
+            .earliest_tick_time()
+            .min(self.report_repair.earliest_tick_time())
+            .min(self.discovery.earliest_tick_time())
     }
 
     /// The earliest deadline of any component except the failure detector, whose deadline may be out of date.
-    pub fn deadline(&self, cx: &Context) -> Timestamp {
-        let periodic = [
+    pub fn deadline(&self, cx: &GossipContext) -> Timestamp {
+        let periodic_deadlines = [
             self.local_host.deadline(),
             self.report_repair.deadline(),
             self.digest_sync.deadline(),
             self.discovery.deadline(cx),
         ];
-        let infrequent = [
+        let infrequent_deadlines = [
             self.diagnostics.deadline(),
             self.reconnect.deadline(),
             self.suspicions.deadline(),
             self.reachability.deadline(),
             self.validator.deadline(),
         ];
-        let occasional = [
+        let occasional_deadlines = [
             self.initial_sync.deadline(),
             self.outbox.deadline(),
             self.relay.deadline(),
             self.indirect_probes.deadline(),
             self.corroboration.deadline(),
         ];
-        periodic.into_iter().chain(occasional.into_iter().chain(infrequent).flatten()).min().unwrap_or_default()
+        periodic_deadlines
+            .into_iter()
+            .chain(occasional_deadlines.into_iter().chain(infrequent_deadlines).flatten())
+            .min()
+            .unwrap_or_default()
     }
 
     /// Builds the components' view of the node.
@@ -124,8 +131,8 @@ impl Components {
         clock: IncarnationClock,
         roster: &'a Roster,
         live_set: &'a LiveSet,
-    ) -> Context<'a> {
-        Context {
+    ) -> GossipContext<'a> {
+        GossipContext {
             now,
             local_id: self.local_host.id(),
             endpoint: self.local_host.endpoint(),
@@ -141,7 +148,7 @@ impl Components {
 
 impl Node {
     /// The read-only view of this node at `now`.
-    pub(super) fn context(&self, now: Timestamp) -> Context<'_> {
+    pub(super) fn context(&self, now: Timestamp) -> GossipContext<'_> {
         self.components.context(now, &self.settings, self.clock, &self.roster, &self.live_set)
     }
 
@@ -149,7 +156,7 @@ impl Node {
     pub(super) fn with_components<R>(
         &mut self,
         now: Timestamp,
-        action: impl FnOnce(&mut Components, &Context<'_>, &mut Effects) -> R,
+        action: impl FnOnce(&mut NodeComponents, &GossipContext<'_>, &mut Effects) -> R,
     ) -> R {
         let cx = self.components.context(now, &self.settings, self.clock, &self.roster, &self.live_set);
         let mut effects = Effects::new();
@@ -161,9 +168,13 @@ impl Node {
     }
 
     /// Runs a broadcast operation.
-    pub(super) fn fan_out(&mut self, now: Timestamp, action: impl FnOnce(&mut Relay, &Context<'_>, &mut Fanout<'_>)) {
-        self.with_components(now, |Components { relay, rng, relay_selector, reachability, outbox, .. }, cx, _| {
-            action(relay, cx, &mut Fanout { rng, relay_selector, reachability, outbox });
+    pub(super) fn with_broadcast_sender(
+        &mut self,
+        now: Timestamp,
+        action: impl FnOnce(&mut Relay, &GossipContext<'_>, &mut BroadcastSender<'_>),
+    ) {
+        self.with_components(now, |NodeComponents { relay, rng, relay_selector, reachability, outbox, .. }, cx, _| {
+            action(relay, cx, &mut BroadcastSender { rng, relay_selector, reachability, outbox });
         });
     }
 
@@ -171,37 +182,38 @@ impl Node {
         match effect {
             Effect::Send(destination, message) => self.send(now, destination, message),
             Effect::SendResponse(destination, records) => self.queue_response(now, destination, records),
-            Effect::SendHello(destination) => self.out.push(Output::Hello { to: destination }),
+            Effect::SendHello(destination) => self.out.push(NodeOutput::Hello { to: destination }),
             Effect::Broadcast(record) => {
-                self.fan_out(now, |relay, cx, fanout| relay.hand_over_urgent(cx, &record, fanout))
+                self.with_broadcast_sender(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout))
             }
-            Effect::LogEvent(event) => self.out.push(Output::Event(event)),
+            Effect::LogEvent(event) => self.out.push(NodeOutput::Event(event)),
             Effect::SessionAtRisk => self
-                .with_components(now, |components, cx, out| components.local_host.replace_session_if_at_risk(cx, out)),
+                .with_components(now, |components, cx, out| components.local_host.replace_session_if_keyless(cx, out)),
             Effect::ReplaceSession => {
                 self.with_components(now, |components, cx, out| components.local_host.replace_session(cx, out))
             }
             Effect::InvalidateLiveSet => self.live_set.invalidate(),
             Effect::RaiseSuspicion(id) => self.raise_suspicion(now, id),
             Effect::PingsUnanswered(id, since) => self.components.reachability.record_unanswered(id, since),
-            Effect::CheckReachability(id) => {
-                self.with_components(now, |components, cx, out| components.reachability.start_check(cx.now, id, out))
-            }
-            Effect::MarkAlive(id) => self.record_alive(now, id, now),
-            Effect::ExpireContact(id) => self.expire_contact(id),
+            Effect::CheckReachability(id) => self
+                .with_components(now, |components, cx, out| components.reachability.start_ping_check(cx.now, id, out)),
+            Effect::MarkAlive(id) => self.record_host_alive(now, id, now),
+            Effect::ExpireContact(id) => self.discard_contact_since_suspicion(id),
             Effect::PeerMayNotHearUs(id) => {
                 self.with_components(now, |components, cx, out| components.reachability.check_one_way_path(cx, id, out))
             }
-            Effect::TakeSample => self.out.push(Output::TakeSample),
-            Effect::GenerateSession => self.out.push(Output::GenerateSession),
-            Effect::StoreLocal(record) => self.store_local(now, record),
-            Effect::BroadcastRoutineReport => self.fan_out(now, Relay::hand_over_report),
-            Effect::BroadcastLocal(kind) => self.broadcast_local(now, kind),
+            Effect::TakeSample => self.out.push(NodeOutput::TakeSample),
+            Effect::GenerateSession => self.out.push(NodeOutput::GenerateSession),
+            Effect::StoreLocal(record) => self.store_local_record(now, record),
+            Effect::BroadcastRoutineReport => self.with_broadcast_sender(now, Relay::send_report_to_relays),
+            Effect::BroadcastLocal(kind) => self.broadcast_local_record(now, kind),
             Effect::BroadcastRefutation => {
                 let id = self.components.local_host.id();
                 let report = self.roster.get(id).and_then(|host| host.report.as_ref());
                 if let Some(record) = report.map(|stored| Record::Report(stored.record.clone())) {
-                    self.fan_out(now, |relay, cx, fanout| relay.broadcast_refutation(cx, &record, fanout));
+                    self.with_broadcast_sender(now, |relay, cx, fanout| {
+                        relay.broadcast_refutation(cx, &record, fanout)
+                    });
                 }
             }
             Effect::SendReport(mut witnesses) => {
@@ -215,13 +227,13 @@ impl Node {
             }
             Effect::BroadcastDeparture(departure) => {
                 let record = Record::Departure(departure);
-                self.fan_out(now, |_, cx, fanout| fanout.hand_over_departure(cx, &record));
+                self.with_broadcast_sender(now, |_, cx, fanout| fanout.send_departure_to_relays(cx, &record));
             }
             Effect::LocalIdChanged(old_id) => {
                 self.remove_host(old_id);
                 let id = self.components.local_host.id();
                 if self.remove_host(id).is_some() {
-                    self.out.push(Output::RemoveMember(id));
+                    self.out.push(NodeOutput::RemoveMember(id));
                 }
             }
             Effect::StartInitialSync => {
@@ -233,29 +245,30 @@ impl Node {
     }
 
     /// Stores a local record in the table.
-    fn store_local(&mut self, now: Timestamp, record: Record) {
+    fn store_local_record(&mut self, now: Timestamp, record: Record) {
         let id = self.components.local_host.id();
         match record {
             Record::Card(metadata) => {
-                let metadata = Stored { created_at: now, record: Arc::from(metadata) };
+                let metadata = StoredRecord { created_at: now, record: Arc::from(metadata) };
                 self.roster.update_local(id, |host| host.metadata = Some(metadata));
                 self.live_set.invalidate();
             }
             Record::Report(report) => {
-                self.roster.update_local(id, |host| host.report = Some(Stored { created_at: now, record: report }));
+                self.roster
+                    .update_local(id, |host| host.report = Some(StoredRecord { created_at: now, record: report }));
             }
             Record::Departure(_) | Record::Suspicion(_) | Record::Unknown(_) => {}
         }
     }
 
     /// Broadcasts the local metadata or report urgently.
-    fn broadcast_local(&mut self, now: Timestamp, kind: RecordKind) {
+    fn broadcast_local_record(&mut self, now: Timestamp, kind: RecordKind) {
         let Some(host) = self.roster.get(self.components.local_host.id()) else { return };
         let metadata = host.metadata.as_ref().filter(|_| kind == RecordKind::Card);
         let report = host.report.as_ref().filter(|_| kind == RecordKind::Report);
         let metadata = metadata.map(|stored| Record::Card(Box::new(stored.record.as_ref().clone())));
         if let Some(record) = metadata.or_else(|| report.map(|stored| Record::Report(stored.record.clone()))) {
-            self.fan_out(now, |relay, cx, fanout| relay.hand_over_urgent(cx, &record, fanout));
+            self.with_broadcast_sender(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
         }
     }
 }

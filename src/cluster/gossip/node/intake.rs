@@ -7,19 +7,19 @@ use std::time::Duration;
 use crate::model::{Age, Aged, HostMetadata, Member, Message, NodeId, Record, Sender, SessionId, Timestamp, Version};
 
 use super::Node;
-use crate::cluster::gossip::Output;
+use crate::cluster::gossip::NodeOutput;
 use crate::cluster::gossip::broadcast::relay::RecordRef;
 use crate::cluster::gossip::repair::reports::METADATA_REQUEST_IDS_MAX;
 use crate::cluster::gossip::state::roster::MergeResult;
 use crate::cluster::gossip::validate::address::{AddressValidator, ReleasedMetadata, echo_metadata_if_neighbour};
-use crate::cluster::gossip::validate::admission::{Admission, check_admission};
-use crate::cluster::gossip::validate::signatures::{Authenticity, Source};
+use crate::cluster::gossip::validate::admission::{AdmissionDecision, check_admission};
+use crate::cluster::gossip::validate::signatures::{Authenticity, RecordSource};
 
 /// The result of processing one datagram's records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MergeOutcome {
     /// Current records that the sender originated, which may be relayed.
-    pub relayable: Vec<RecordRef>,
+    pub records_to_relay: Vec<RecordRef>,
     /// The number of new metadata records.
     pub new_metadata_count: usize,
 }
@@ -36,7 +36,7 @@ impl Node {
         let mut outcome = MergeOutcome::default();
         let mut missing_metadata: Vec<NodeId> = Vec::new();
         let origin = sender.member.or_else(|| find_session_owner(&records, sender.session));
-        let voucher = self.voucher_address(sender);
+        let voucher = self.confirming_peer_address(sender);
         // A live host can have an old metadata record, so its youngest record decides admission. Metadata records are
         // merged first so that reports can be verified against them.
         let mut youngest_ages: BTreeMap<NodeId, Age> = BTreeMap::new();
@@ -63,20 +63,20 @@ impl Node {
                 &value,
                 self.components.digest_sync.is_rejected(id, now),
             ) {
-                Admission::Granted => {}
-                Admission::Denied => continue,
-                Admission::RejectedUntil(until) => {
-                    self.components.digest_sync.reject(id, until);
+                AdmissionDecision::Granted => {}
+                AdmissionDecision::Denied => continue,
+                AdmissionDecision::RejectedUntil(until) => {
+                    self.components.digest_sync.reject_host_until(id, until);
                     continue;
                 }
             }
-            let source = Source { sender, voucher };
+            let source = RecordSource { sender, voucher };
             match self.with_components(now, |components, cx, _| {
                 components.verifier.verify(cx, source, created_at, &mut value)
             }) {
-                Authenticity::Genuine { forger } => self.out.extend(forger.map(Output::ReportForgery)),
+                Authenticity::Genuine { forger } => self.out.extend(forger.map(NodeOutput::ReportForgery)),
                 Authenticity::Restored { forger } => {
-                    self.out.push(Output::ReportForgery(forger));
+                    self.out.push(NodeOutput::ReportForgery(forger));
                     self.roster.get_mut(id).into_iter().for_each(|host| host.report = None);
                 }
                 Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_watching(now, id) => continue,
@@ -88,10 +88,10 @@ impl Node {
                 }
                 // A non-neighbour's suspicion never replaces an active one.
                 Authenticity::FromNonNeighbour
-                    if self.roster.suspected_by(id).is_none() && self.can_verify(now, id) => {}
+                    if self.roster.suspected_by(id).is_none() && self.can_verify_suspicion(now, id) => {}
                 Authenticity::FromNonNeighbour | Authenticity::Dropped => continue,
                 Authenticity::Forged => {
-                    self.out.push(Output::ReportForgery(source.address()));
+                    self.out.push(NodeOutput::ReportForgery(source.address()));
                     continue;
                 }
                 Authenticity::MetadataMismatch => {
@@ -114,14 +114,16 @@ impl Node {
             let session = self.roster.session_of(id);
             if let Record::Card(metadata) = &value {
                 if self.with_components(now, |components, cx, out| {
-                    components.validator.defer_if_contested(cx, created_at, metadata, voucher, out)
+                    components.validator.defer_if_metadata_conflicts(cx, created_at, metadata, voucher, out)
                 }) {
                     // Relayed items are resolved at send time, after the validation.
-                    outcome.relayable.extend(is_origin.then_some(record_ref));
+                    outcome.records_to_relay.extend(is_origin.then_some(record_ref));
                     continue;
                 }
-                if !has_metadata && !self.make_room_for(now, metadata) {
-                    self.components.digest_sync.reject(id, now.after(self.context(now).expiry_of(id).removal_age()));
+                if !has_metadata && !self.make_room_for_host(now, metadata) {
+                    self.components
+                        .digest_sync
+                        .reject_host_until(id, now.after(self.context(now).expiry_of(id).removal_age()));
                     continue;
                 }
             }
@@ -156,10 +158,15 @@ impl Node {
                 MergeResult::AlreadyKnown => {}
                 // The origin must supersede the stored version, including an equal one from a duplicate host.
                 MergeResult::Outdated(stored_version) if is_origin => {
-                    self.notify_stale_owner(now, sender, &record_ref, stored_version)
+                    self.notify_origin_of_stale_record(now, sender, &record_ref, stored_version)
                 }
                 MergeResult::Conflicting(stored_version) if is_origin => {
-                    self.notify_stale_owner(now, sender, &record_ref, stored_version.next().unwrap_or(Version::MAX));
+                    self.notify_origin_of_stale_record(
+                        now,
+                        sender,
+                        &record_ref,
+                        stored_version.next().unwrap_or(Version::MAX),
+                    );
                 }
                 MergeResult::Outdated(_) | MergeResult::Conflicting(_) => {}
             }
@@ -169,20 +176,20 @@ impl Node {
                 && active_suspicion == origin
                 && self.roster.active_suspicion(id).is_none();
             if (is_origin || is_retraction) && !matches!(merged, MergeResult::Outdated(_)) {
-                outcome.relayable.push(record_ref);
+                outcome.records_to_relay.push(record_ref);
             }
             if is_suspicion {
-                self.check_suspicion(now, id);
+                self.handle_received_suspicion(now, id);
             } else if merged == MergeResult::New {
                 // The report may have been withheld. It must not make every watcher classify the suspect as merely
                 // unreachable.
                 if active_suspicion.is_none_or(|accuser| accuser == self.components.local_host.id()) {
-                    self.record_alive(now, id, created_at);
+                    self.record_host_alive(now, id, created_at);
                 }
                 if is_report && sender.member != Some(id) {
                     self.record_indirect_report(now, id);
                 }
-                self.review_suspicion(now, id);
+                self.reassess_suspicion(now, id);
             }
             if is_report
                 && merged == MergeResult::New
@@ -199,21 +206,27 @@ impl Node {
     }
 
     /// Notifies an origin that its record is out of date.
-    fn notify_stale_owner(&mut self, now: Timestamp, sender: &Sender, record_ref: &RecordRef, stored_version: Version) {
+    fn notify_origin_of_stale_record(
+        &mut self,
+        now: Timestamp,
+        sender: &Sender,
+        record_ref: &RecordRef,
+        stored_version: Version,
+    ) {
         self.with_components(now, |components, cx, out| {
             components.stale_owners.notify(cx, sender, record_ref, stored_version, out)
         });
     }
 
     /// Merges a metadata record released by address validation as if its owner had sent it.
-    pub(super) fn merge_released(&mut self, now: Timestamp, released: ReleasedMetadata) {
-        let ReleasedMetadata { address, metadata, report, vouchers } = released;
+    pub(super) fn merge_validated_metadata(&mut self, now: Timestamp, released: ReleasedMetadata) {
+        let ReleasedMetadata { address, metadata, report, confirming_peers: vouchers } = released;
         let (id, session) = (metadata.record.id, metadata.record.session);
         let mut records = vec![Aged::new(now, metadata.created_at, Record::Card(metadata.record))];
         records.extend(report.map(|report| Aged::new(now, report.created_at, Record::Report(report.record))));
         self.merge_records(now, &Sender { address, session, member: None }, Duration::ZERO, records);
         if self.roster.session_of(id) == Some(session) {
-            vouchers.into_iter().for_each(|voucher| self.record_voucher(now, id, voucher));
+            vouchers.into_iter().for_each(|voucher| self.record_peer_confirmation(now, id, voucher));
         }
     }
 
@@ -228,7 +241,7 @@ impl Node {
         voucher: Option<IpAddr>,
     ) {
         let Some((address, session)) = self.roster.socket_of(id).zip(self.roster.session_of(id)) else { return };
-        if self.components.validator.has_responded_in(address, session) {
+        if self.components.validator.has_responded_in_session(address, session) {
             return self.verify_by_handshake(id);
         }
         if is_new_session {
@@ -242,29 +255,29 @@ impl Node {
         }
         let is_same_incarnation =
             self.roster.get(id).is_some_and(|host| host.metadata_version().incarnation == incarnation);
-        self.record_voucher(now, id, voucher.filter(|_| is_same_incarnation && !is_first_hand));
+        self.record_peer_confirmation(now, id, voucher.filter(|_| is_same_incarnation && !is_first_hand));
     }
 
     /// Makes room for a new host. Evicts others at the same socket, and an unverified host if the address or the table
     /// is full.
-    fn make_room_for(&mut self, now: Timestamp, metadata: &HostMetadata) -> bool {
+    fn make_room_for_host(&mut self, now: Timestamp, metadata: &HostMetadata) -> bool {
         let address = metadata.endpoint.socket();
         let others: Vec<NodeId> = self.context(now).other_hosts_at(address, metadata.id).collect();
-        others.into_iter().for_each(|other| self.evict(now, other));
+        others.into_iter().for_each(|other| self.evict_host(now, other));
         let is_known = self.roster.get(metadata.id).is_some();
-        let is_address_full = self.roster.is_address_full(address.ip());
+        let is_address_full = self.roster.is_address_at_host_limit(address.ip());
         if is_address_full || !is_known && self.roster.len() >= self.settings.hosts_max {
             let oldest_unverified = self.components.corroboration.eviction_candidate().filter(|_| !is_address_full);
-            let victim =
+            let host_to_evict =
                 oldest_unverified.or_else(|| AddressValidator::eviction_candidate(&self.context(now), address.ip()));
-            let Some(victim) = victim else { return false };
-            self.evict(now, victim);
+            let Some(host_to_evict) = host_to_evict else { return false };
+            self.evict_host(now, host_to_evict);
         }
         is_known || self.roster.len() < self.settings.hosts_max
     }
 
-    fn evict(&mut self, now: Timestamp, id: NodeId) {
-        self.dismiss_host(id);
+    fn evict_host(&mut self, now: Timestamp, id: NodeId) {
+        self.remove_host_and_session(id);
         // Stop watching and contacting the evicted host.
         self.refresh_live_set(now);
     }
@@ -281,8 +294,8 @@ impl Node {
         }
         if record_ref.is_metadata() {
             outcome.new_metadata_count += 1;
-            self.admit(record_ref.id);
-            self.components.initial_sync.record_discovered(record_ref.id);
+            self.register_member_session(record_ref.id);
+            self.components.initial_sync.record_discovered_host(record_ref.id);
             self.live_set.invalidate();
         } else if record_ref.is_departure() || record_ref.is_suspicion() || !self.live_set.is_live(record_ref.id) {
             self.live_set.invalidate();
@@ -298,10 +311,10 @@ impl Node {
     }
 
     /// Passes a member's address, session and keys to the session layer.
-    fn admit(&mut self, id: NodeId) {
+    fn register_member_session(&mut self, id: NodeId) {
         let Some(stored) = self.roster.get(id).and_then(|host| host.metadata.as_ref()) else { return };
         let metadata = &stored.record;
-        self.out.push(Output::AddMember(Member {
+        self.out.push(NodeOutput::AddMember(Member {
             id,
             address: metadata.endpoint.socket(),
             session: metadata.session,

@@ -7,14 +7,14 @@ use crate::model::{Destination, HostState, Message, NodeId, RecordKind, Sender, 
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
-use crate::cluster::gossip::join::initial_sync::RoundAction;
+use crate::cluster::gossip::join::initial_sync::SyncRoundAction;
 use crate::cluster::gossip::repair::digests::{
     SMALL_RESPONSE_RECORDS, buckets_with_new_records, differing_buckets, needs_full_resync, table_digest,
 };
-use crate::cluster::gossip::{Event, Output};
+use crate::cluster::gossip::{Event, NodeOutput};
 
 impl Node {
-    pub(super) fn tick_join(&mut self, now: Timestamp) {
+    pub(super) fn tick_cluster_join(&mut self, now: Timestamp) {
         self.with_components(now, |components, cx, out| {
             let has_become_isolated = components.discovery.detect_isolation(cx, out);
             // No peer lists a host that has never joined, so the mark would only delay its first join.
@@ -25,16 +25,18 @@ impl Node {
             components.discovery.tick(cx, &mut components.rng, &components.reconnect, out);
         });
         match self.with_components(now, |components, cx, _| components.initial_sync.start_round_if_due(cx)) {
-            Some(RoundAction::Compare) => {
-                self.with_components(now, |components, cx, out| components.local_host.align_incarnation(cx, out));
+            Some(SyncRoundAction::Compare) => {
                 self.with_components(now, |components, cx, out| {
-                    for (to, request) in components.corroboration.build_requests(cx, &mut components.rng) {
+                    components.local_host.align_incarnation_with_peers(cx, out)
+                });
+                self.with_components(now, |components, cx, out| {
+                    for (to, request) in components.corroboration.build_verification_requests(cx, &mut components.rng) {
                         components.initial_sync.schedule_request(cx, to, request, out);
                     }
                     components.initial_sync.send_digests(cx, &mut components.rng, out);
                 });
             }
-            Some(RoundAction::End) => self.end_initial_sync(now),
+            Some(SyncRoundAction::End) => self.end_initial_sync(now),
             None => {}
         }
     }
@@ -45,28 +47,28 @@ impl Node {
             self.with_components(now, |components, _, out| components.local_host.set_reports_isolation(false, out));
         }
         if self.components.discovery.record_member_contact(now) {
-            self.out.push(Output::Event(Event::Reconnected));
+            self.out.push(NodeOutput::Event(Event::Reconnected));
             self.components.initial_sync.start(now);
         }
     }
 
     /// Compares a peer's bucket hashes and requests the metadata records that differ.
     pub(super) fn handle_bucket_hashes(&mut self, now: Timestamp, sender: &Sender, hashes: &[u32]) {
-        let differing = differing_buckets(&self.context(now), hashes);
-        self.vouch_for_matching_buckets(now, sender, &differing);
-        let differing = buckets_with_new_records(&self.context(now), hashes, differing);
-        if differing.is_empty() {
-            return self.record_agreement(now);
+        let differing_bucket_indices = differing_buckets(&self.context(now), hashes);
+        self.confirm_hosts_in_equal_buckets(now, sender, &differing_bucket_indices);
+        let differing_bucket_indices = buckets_with_new_records(&self.context(now), hashes, differing_bucket_indices);
+        if differing_bucket_indices.is_empty() {
+            return self.record_matching_digest(now);
         }
-        if needs_full_resync(&differing) {
+        if needs_full_resync(&differing_bucket_indices) {
             self.components.initial_sync.start(now);
         }
         let responder = self.context(now).reply_destination(sender);
         if let Some(id) = sender.member {
             self.with_components(now, |components, cx, _| components.digest_sync.back_off(cx, id));
         }
-        let unrequested = self.components.initial_sync.filter_unrequested(differing);
-        let requests = self.components.digest_sync.build_requests(&self.context(now), &unrequested);
+        let unrequested_buckets = self.components.initial_sync.filter_unrequested_buckets(differing_bucket_indices);
+        let requests = self.components.digest_sync.build_requests(&self.context(now), &unrequested_buckets);
         self.with_components(now, |components, cx, out| {
             components.initial_sync.distribute_requests(cx, &mut components.rng, responder, requests, out)
         });
@@ -78,19 +80,19 @@ impl Node {
             self.components.initial_sync.expedite_next_round(now);
         }
         if new_metadata_count > 0 {
-            self.components.initial_sync.reset_agreements();
+            self.components.initial_sync.reset_matching_digests();
             sender.member.into_iter().for_each(|id| self.components.digest_sync.reset_backoff(id));
         }
     }
 
     /// Records that a peer has no metadata record that we lack.
-    pub(super) fn record_agreement(&mut self, now: Timestamp) {
+    pub(super) fn record_matching_digest(&mut self, now: Timestamp) {
         if !self.components.initial_sync.is_joining() {
             return;
         }
         // On a LAN, agreement follows the first metadata records within a millisecond, before the live set refreshes.
         self.refresh_live_set(now);
-        if self.components.initial_sync.record_agreement(self.live_set.live_ids.len().saturating_sub(1)) {
+        if self.components.initial_sync.record_matching_digest(self.live_set.live_ids.len().saturating_sub(1)) {
             self.end_initial_sync(now);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
-use crate::cluster::gossip::validate::signatures::{is_accepted_by_all, should_renew};
+use crate::cluster::gossip::validate::signatures::{is_accuser_accepted_by_all, should_reissue_suspicion};
 use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
 
 impl Node {
@@ -12,7 +12,7 @@ impl Node {
         if !self
             .roster
             .suspected_by(id)
-            .is_some_and(|accuser| accuser == cx.local_id || is_accepted_by_all(&cx, id, accuser))
+            .is_some_and(|accuser| accuser == cx.local_id || is_accuser_accepted_by_all(&cx, id, accuser))
         {
             self.broadcast_suspicion(now, id);
         }
@@ -27,12 +27,12 @@ impl Node {
         let records = vec![Aged { age: Age::default(), value: record.clone() }];
         self.send(now, Destination::Member(id), Message::Bundle { records });
         self.with_components(now, |components, cx, _| components.suspicions.record_local_suspicion(cx, id));
-        self.fan_out(now, |relay, cx, fanout| relay.hand_over_urgent(cx, &record, fanout));
+        self.with_broadcast_sender(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
     }
 
     /// Whether this host can verify a suspicion of `id` directly.
-    pub(super) fn can_verify(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.with_components(now, |components, cx, _| components.suspicions.can_verify(cx, id))
+    pub(super) fn can_verify_suspicion(&mut self, now: Timestamp, id: NodeId) -> bool {
+        self.with_components(now, |components, cx, _| components.suspicions.can_verify_suspicion(cx, id))
     }
 
     /// Handles a stale or non-neighbour suspicion. If we watch `id`, probes it, suspects it immediately if its
@@ -49,7 +49,7 @@ impl Node {
     /// Drops a stored non-neighbour suspicion to make room for a new one.
     pub(super) fn drop_non_neighbour_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let accuser = self.roster.suspected_by(id).filter(|accuser| *accuser != self.components.local_host.id());
-        if accuser.is_some_and(|accuser| !is_accepted_by_all(&self.context(now), id, accuser))
+        if accuser.is_some_and(|accuser| !is_accuser_accepted_by_all(&self.context(now), id, accuser))
             && let Some(host) = self.roster.get_mut(id)
         {
             host.suspicion = None;
@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Discards contact made since the suspicion, so that the suspect must be heard again.
-    pub(super) fn expire_contact(&mut self, id: NodeId) {
+    pub(super) fn discard_contact_since_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
         if host.last_heard > raised_at {
@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Handles an indirect probe request, or a notice that another host cannot hear us.
-    pub(super) fn handle_inquiry(&mut self, now: Timestamp, requester: Destination, inquiry: Inquiry) {
+    pub(super) fn handle_probe_request(&mut self, now: Timestamp, requester: Destination, inquiry: Inquiry) {
         let is_one_way_notice = inquiry.silence == Age::default() && requester != Destination::Member(inquiry.suspect);
         if is_one_way_notice {
             self.apply_effect(now, Effect::PeerMayNotHearUs(inquiry.suspect));
@@ -95,7 +95,7 @@ impl Node {
             }
         } else {
             self.with_components(now, |components, cx, out| {
-                components.indirect_probes.handle_inquiry(cx, requester, inquiry, out)
+                components.indirect_probes.handle_probe_request(cx, requester, inquiry, out)
             });
         }
     }
@@ -112,7 +112,7 @@ impl Node {
     }
 
     /// Handles a received suspicion of `id`.
-    pub(super) fn check_suspicion(&mut self, now: Timestamp, id: NodeId) {
+    pub(super) fn handle_received_suspicion(&mut self, now: Timestamp, id: NodeId) {
         self.with_components(now, |components, cx, out| {
             components.suspicions.handle_suspicion(cx, id, out);
             // Check reachability now, so that the watchers of an unreachable host do not each raise a suspicion in
@@ -127,8 +127,8 @@ impl Node {
     }
 
     /// Reassesses a suspicion after a newer record of `id`, which may refute or predate it.
-    pub(super) fn review_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        if should_renew(&self.context(now), id) && self.components.suspicions.try_take_renewal_token(now) {
+    pub(super) fn reassess_suspicion(&mut self, now: Timestamp, id: NodeId) {
+        if should_reissue_suspicion(&self.context(now), id) && self.components.suspicions.try_take_renewal_token(now) {
             self.broadcast_suspicion(now, id);
         }
         self.with_components(now, |components, cx, out| {
@@ -138,7 +138,7 @@ impl Node {
     }
 
     /// Records that `id` was alive at `alive_at`.
-    pub(super) fn record_alive(&mut self, now: Timestamp, id: NodeId, alive_at: Timestamp) {
+    pub(super) fn record_host_alive(&mut self, now: Timestamp, id: NodeId, alive_at: Timestamp) {
         self.with_components(now, |components, cx, out| components.reachability.record_alive(cx, id, alive_at, out));
     }
 

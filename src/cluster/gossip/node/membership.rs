@@ -1,14 +1,14 @@
 //! Applies membership changes: refreshes the live set and removes hosts.
 
 use super::Node;
-use crate::cluster::gossip::Output;
+use crate::cluster::gossip::NodeOutput;
 use crate::cluster::gossip::state::roster::Host;
 use crate::model::{NodeId, Timestamp};
 
 impl Node {
     /// Refreshes the live set if that is due.
-    pub(super) fn refresh_if_due(&mut self, now: Timestamp) {
-        if self.live_set.ready_at() <= now {
+    pub(super) fn refresh_live_set_if_due(&mut self, now: Timestamp) {
+        if self.live_set.earliest_refresh_time() <= now {
             self.refresh_live_set(now);
         }
     }
@@ -17,13 +17,19 @@ impl Node {
     pub(super) fn refresh_live_set(&mut self, now: Timestamp) {
         let (is_isolated, is_unreachable) =
             (self.components.discovery.is_isolated(), |id| self.components.reachability.is_unreachable(id));
-        let (live_set, changes) =
-            self.live_set.compute_next(now, self.id(), &self.roster, &self.settings, is_isolated, is_unreachable);
+        let (live_set, changes) = self.live_set.compute_next_live_set(
+            now,
+            self.id(),
+            &self.roster,
+            &self.settings,
+            is_isolated,
+            is_unreachable,
+        );
         let previous = std::mem::replace(&mut self.live_set, live_set);
         for id in changes.expired {
-            self.dismiss_host(id);
+            self.remove_host_and_session(id);
         }
-        self.out.extend(changes.events.into_iter().map(Output::Event));
+        self.out.extend(changes.events.into_iter().map(NodeOutput::Event));
         for (id, is_absent) in changes.absence_changes {
             let Some(address) = self.roster.socket_of(id) else { continue };
             // Retry absent hosts until they return.
@@ -41,9 +47,9 @@ impl Node {
         }
     }
 
-    pub(super) fn dismiss_host(&mut self, id: NodeId) {
+    pub(super) fn remove_host_and_session(&mut self, id: NodeId) {
         if self.remove_host(id).is_some_and(|host| host.metadata.is_some()) {
-            self.out.push(Output::RemoveMember(id));
+            self.out.push(NodeOutput::RemoveMember(id));
         }
     }
 
@@ -70,7 +76,7 @@ impl Node {
             .map(|(id, _)| id)
             .collect();
         for id in disallowed {
-            self.dismiss_host(id);
+            self.remove_host_and_session(id);
         }
         self.live_set.invalidate();
     }

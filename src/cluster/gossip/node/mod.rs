@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::cluster::auth::SessionKeys;
 use crate::model::{Aged, Destination, Message, Record, Sender, SessionId, Timestamp, Urgency};
 
-use super::broadcast::relay::Fanout;
+use super::broadcast::relay::BroadcastSender;
 use super::broadcast::relay_selector::PeerSelector;
 use super::context::Effect;
 use super::local::LocalHost;
@@ -26,11 +26,11 @@ use super::state::incarnation::IncarnationClock;
 use super::state::live_set::LiveSet;
 use super::state::roster::Roster;
 use super::validate::address::hosts_matching_welcome;
-use super::{Identity, Input, Output, Settings};
-use dispatch::Components;
+use super::{Identity, NodeInput, NodeOutput, Settings};
+use dispatch::NodeComponents;
 
 /// A step this late means that the process was stopped or suspended, so peers' silence is no evidence of failure.
-const STALL_THRESHOLD: Duration = Duration::from_millis(500);
+const PROCESS_STALL_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// One host's gossip state machine.
 #[derive(Clone, Debug)]
@@ -39,9 +39,9 @@ pub struct Node {
     clock: IncarnationClock,
     roster: Roster,
     live_set: LiveSet,
-    components: Components,
+    components: NodeComponents,
     /// Outputs of the current step.
-    out: Vec<Output>,
+    out: Vec<NodeOutput>,
     deadline: Timestamp,
 }
 
@@ -64,7 +64,7 @@ impl Node {
             clock: IncarnationClock::new(now, wall_seconds),
             roster: Roster::default(),
             live_set: LiveSet::new(now, interval),
-            components: Components::new(now, local_host, interval, seed),
+            components: NodeComponents::new(now, local_host, interval, seed),
             out: Vec::new(),
             deadline: now,
         };
@@ -73,79 +73,83 @@ impl Node {
     }
 
     /// Processes one input and appends the resulting actions to `out`. Never fails or blocks.
-    pub fn step(&mut self, now: Timestamp, input: Input, out: &mut Vec<Output>) {
-        if now.since(self.deadline) > STALL_THRESHOLD {
+    pub fn step(&mut self, now: Timestamp, input: NodeInput, out: &mut Vec<NodeOutput>) {
+        if now.since(self.deadline) > PROCESS_STALL_THRESHOLD {
             self.reset_silence_timers(now);
             self.components.discovery.reset_isolation_timer(now);
         }
-        self.refresh_if_due(now);
+        self.refresh_live_set_if_due(now);
         match input {
-            Input::Tick => self.tick(now),
-            Input::SampleTaken(sample) => {
+            NodeInput::Tick => self.tick(now),
+            NodeInput::SampleTaken(sample) => {
                 self.with_components(now, |components, cx, out| components.local_host.handle_sample(cx, sample, out));
             }
-            Input::Received { sender, queue_delay, message } => self.handle_message(now, &sender, queue_delay, message),
-            Input::WelcomeReceived { address, session } => {
+            NodeInput::Received { sender, queue_delay, message } => {
+                self.handle_message(now, &sender, queue_delay, message)
+            }
+            NodeInput::WelcomeReceived { address, session } => {
                 self.components.diagnostics.handle_welcome(address);
                 let released = self.with_components(now, |components, cx, out| {
                     components.validator.handle_welcome(cx, address, session, out)
                 });
                 if let Some(released) = released {
-                    self.merge_released(now, released);
+                    self.merge_validated_metadata(now, released);
                 }
                 for id in self.with_components(now, |_, cx, out| hosts_matching_welcome(cx, address, session, out)) {
                     self.verify_by_handshake(id);
                 }
                 self.handle_welcome(now, address, session);
             }
-            Input::PortUnreachable { address } => self.handle_port_unreachable(now, address),
-            Input::StrayDatagram { source: from } => {
-                self.with_components(now, |components, cx, out| components.reconnect.handle_stray(cx, from, out));
+            NodeInput::PortUnreachable { address } => self.handle_port_unreachable(now, address),
+            NodeInput::StrayDatagram { source: from } => {
+                self.with_components(now, |components, cx, out| {
+                    components.reconnect.handle_unknown_sender(cx, from, out)
+                });
             }
-            Input::Seeds(seeds) => self.components.discovery.set_seeds(seeds, now),
-            Input::Reload { allowed_networks, metadata_facts, key_ids } => {
+            NodeInput::Seeds(seeds) => self.components.discovery.set_seeds(seeds, now),
+            NodeInput::Reload { allowed_networks, metadata_facts, key_ids } => {
                 self.settings.allowed_networks = allowed_networks;
-                self.components.digest_sync.clear_rejected();
+                self.components.digest_sync.clear_rejected_hosts();
                 self.remove_disallowed_hosts();
                 self.with_components(now, |components, cx, out| {
                     components.local_host.apply_reload(cx, metadata_facts, key_ids, out)
                 });
             }
-            Input::LocalStateChanged => {
+            NodeInput::LocalStateChanged => {
                 self.with_components(now, |components, _, out| components.local_host.broadcast_state_change(out))
             }
-            Input::AddressChanged(identity) => {
+            NodeInput::AddressChanged(identity) => {
                 if !self.components.local_host.has_same_socket(&identity) {
-                    self.with_components(now, |components, _, out| components.local_host.depart(out));
+                    self.with_components(now, |components, _, out| components.local_host.announce_departure(out));
                 }
                 self.with_components(now, |components, cx, out| components.local_host.set_identity(cx, identity, out));
             }
-            Input::ClockJumped { wall_seconds } => {
-                let hint = self.clock.handle_jump(now, wall_seconds).unwrap_or_default();
+            NodeInput::ClockJumped { wall_seconds } => {
+                let hint = self.clock.handle_clock_jump(now, wall_seconds).unwrap_or_default();
                 self.with_components(now, |components, _, out| components.local_host.begin_incarnation(hint, out));
                 self.reset_silence_timers(now);
                 self.components.initial_sync.start(now);
             }
-            Input::SessionExhausted => self.apply_effect(now, Effect::ReplaceSession),
-            Input::SessionGenerated(keys) => {
+            NodeInput::SessionExhausted => self.apply_effect(now, Effect::ReplaceSession),
+            NodeInput::SessionGenerated(keys) => {
                 self.with_components(now, |components, cx, out| components.local_host.set_session(cx, keys, out));
             }
-            Input::StartConnectivityTest => {
+            NodeInput::StartConnectivityTest => {
                 // Include peers that have only just joined.
                 self.refresh_live_set(now);
                 self.with_components(now, |components, cx, out| {
                     components.diagnostics.start(cx, components.discovery.seeds(), &mut components.rng, out);
                 });
             }
-            Input::Leave => {
+            NodeInput::Leave => {
                 self.refresh_live_set(now);
-                self.with_components(now, |components, _, out| components.local_host.depart(out));
+                self.with_components(now, |components, _, out| components.local_host.announce_departure(out));
                 for (to, message) in self.components.outbox.take_all(now) {
                     self.send(now, to, message);
                 }
             }
         }
-        for (to, message) in self.components.outbox.take_due(now) {
+        for (to, message) in self.components.outbox.take_due_messages(now) {
             self.send(now, to, message);
         }
         self.deadline = self.schedule_tick(now);
@@ -155,12 +159,12 @@ impl Node {
     /// Chooses the time of the next tick. Waking costs more than most timers' work, so a timer that may already run
     /// does so now, while the process is awake.
     fn schedule_tick(&mut self, now: Timestamp) -> Timestamp {
-        if self.components.ready_at() <= now {
+        if self.components.earliest_tick_time() <= now {
             return now;
         }
         let other_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
         if self.components.detector.deadline().is_some_and(|deadline| deadline < other_deadline) {
-            self.with_components(now, |components, cx, _| components.detector.postpone(cx));
+            self.with_components(now, |components, cx, _| components.detector.postpone_deadline(cx));
         }
         // A deadline in the past would make the next step look like a stall.
         self.components.detector.deadline().map_or(other_deadline, |deadline| deadline.min(other_deadline)).max(now)
@@ -179,21 +183,21 @@ impl Node {
         self.with_components(now, |components, cx, out| components.suspicions.tick(cx, out));
         self.with_components(now, |components, cx, out| components.reachability.tick(cx, out));
         self.with_components(now, |components, cx, _| {
-            let Components { relay, validator, rng, relay_selector, reachability, outbox, .. } = components;
+            let NodeComponents { relay, validator, rng, relay_selector, reachability, outbox, .. } = components;
             relay.tick(
                 cx,
                 |id| validator.has_pending_metadata(id),
-                &mut Fanout { rng, relay_selector, reachability, outbox },
+                &mut BroadcastSender { rng, relay_selector, reachability, outbox },
             );
         });
-        self.tick_join(now);
+        self.tick_cluster_join(now);
         for released in self.with_components(now, |components, cx, out| components.validator.tick(cx, out)) {
-            self.merge_released(now, released);
+            self.merge_validated_metadata(now, released);
         }
         for id in self.with_components(now, |components, cx, out| {
             components.corroboration.tick(cx, &mut components.validator, out)
         }) {
-            self.dismiss_host(id);
+            self.remove_host_and_session(id);
         }
         self.with_components(now, |components, cx, out| components.reconnect.tick(cx, out));
         self.with_components(now, |components, cx, out| {
@@ -225,8 +229,10 @@ impl Node {
                 self.with_components(now, |components, cx, _| {
                     // The group got this metadata record by initial sync too. Any member that did not will request it
                     // on the next report.
-                    outcome.relayable.retain(|record_ref| !components.initial_sync.was_synced(cx, record_ref));
-                    components.relay.enqueue(cx, sender.member, bits, urgency, &outcome.relayable);
+                    outcome
+                        .records_to_relay
+                        .retain(|record_ref| !components.initial_sync.arrived_during_initial_sync(cx, record_ref));
+                    components.relay.enqueue(cx, sender.member, bits, urgency, &outcome.records_to_relay);
                 });
             }
             Message::Bundle { records } => {
@@ -238,10 +244,10 @@ impl Node {
             }
             Message::Look { known } => {
                 // Only a request for our report alone is a complaint about the relay.
-                let is_complaint = matches!(&known[..], [known] if known.id == self.id());
-                if let Some(requester) = sender.member.filter(|_| is_complaint) {
+                let signals_missed_delivery = matches!(&known[..], [known] if known.id == self.id());
+                if let Some(requester) = sender.member.filter(|_| signals_missed_delivery) {
                     self.with_components(now, |components, cx, _| {
-                        components.relay_selector.record_complaint(cx, requester)
+                        components.relay_selector.record_missed_delivery(cx, requester)
                     });
                 }
                 let requester = self.context(now).reply_destination(sender);
@@ -251,16 +257,16 @@ impl Node {
                 self.with_components(now, |_, cx, out| handle_digest(cx, sender, hash, confirm, out));
             }
             Message::Agree => {
-                self.vouch_for_digest(now, sender);
-                self.record_agreement(now);
+                self.confirm_hosts_in_digest(now, sender);
+                self.record_matching_digest(now);
             }
-            Message::Busy => self.components.initial_sync.reset_agreements(),
+            Message::Busy => self.components.initial_sync.reset_matching_digests(),
             Message::Buckets { hashes } => self.handle_bucket_hashes(now, sender, &hashes),
             Message::AskCards { from, to, known } => {
                 let (requester, member) = (self.context(now).reply_destination(sender), sender.member);
                 let request = MetadataRequest { requester, member, from, to, known: &known };
                 self.with_components(now, |components, cx, out| {
-                    components.digest_sync.handle_range_request(cx, &mut components.rng, &request, out)
+                    components.digest_sync.handle_id_range_request(cx, &mut components.rng, &request, out)
                 });
             }
             Message::WantCards { ids } => {
@@ -283,11 +289,13 @@ impl Node {
                 }
                 self.send(now, self.context(now).reply_destination(sender), Message::Pong { token });
             }
-            Message::Inquire(inquiry) => self.handle_inquiry(now, self.context(now).reply_destination(sender), inquiry),
+            Message::Inquire(inquiry) => {
+                self.handle_probe_request(now, self.context(now).reply_destination(sender), inquiry)
+            }
             Message::Answer { token, verdict } => {
                 if let Some(id) = sender.member {
                     self.with_components(now, |components, _, out| {
-                        components.detector.handle_verdict(now, id, token, verdict, out)
+                        components.detector.handle_probe_verdict(now, id, token, verdict, out)
                     });
                 }
             }
@@ -302,7 +310,7 @@ impl Node {
     fn handle_port_unreachable(&mut self, now: Timestamp, address: SocketAddr) {
         self.components.diagnostics.handle_port_unreachable(address);
         if let Some(id) = self.context(now).live_host_at(address) {
-            self.fan_out(now, |relay, cx, fanout| relay.retry_with_other_relay(cx, id, fanout));
+            self.with_broadcast_sender(now, |relay, cx, fanout| relay.retry_with_other_relay(cx, id, fanout));
             self.components.detector.handle_port_unreachable(now, id);
         }
     }
@@ -312,12 +320,12 @@ impl Node {
         if let Message::CardHash { .. } = message
             && let Some(session) = self.session_of(&to)
         {
-            self.components.corroboration.record_comparison(now, session);
+            self.components.corroboration.record_digest_comparison(now, session);
         }
         if let Destination::Member(id) = to {
             self.components.detector.record_sent(now, id);
         }
-        self.out.push(Output::Send { to, message });
+        self.out.push(NodeOutput::Send { to, message });
     }
 
     fn session_of(&self, to: &Destination) -> Option<SessionId> {

@@ -9,14 +9,14 @@ use proptest::prelude::*;
 
 use crate::cluster::gossip::state::roster::Roster;
 use crate::cluster::gossip::test_records::{endpoint, identity, metadata, report, session, settings};
-use crate::cluster::gossip::{HOSTS_MAX, Identity, Input, Node, Output, Settings};
+use crate::cluster::gossip::{HOSTS_MAX, Identity, Node, NodeInput, NodeOutput, Settings};
 use crate::model::{
     Age, Aged, Body, Departure, Endpoint, HostMetadata, HostState, Inquiry, KnownVersion, LocalSample, Message,
     NetworkList, NodeId, Record, Report, Sender, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
 };
 
 /// Cases per property, including in CI.
-const CASES: u32 = 1_000;
+const PROPTEST_CASES: u32 = 1_000;
 
 /// Output bound for one step: the responses to one datagram, one burst, and the hosts that one datagram can add.
 const OUTPUTS_MAX: usize = 400;
@@ -26,22 +26,24 @@ fn versions() -> impl Strategy<Value = Version> {
     prop_oneof![8 => small, 1 => Just(Version::MAX)]
 }
 
-fn record_tails() -> impl Strategy<Value = Body> {
+fn record_trailing_bytes() -> impl Strategy<Value = Body> {
     prop_oneof![3 => Just(Body::default()), 1 => any::<[u8; 4]>().prop_map(|bytes| Body(bytes.into()))]
 }
 
 /// Records with few distinct hosts and versions, so that they collide.
 fn records(hosts: u8) -> impl Strategy<Value = Record> {
-    (0..hosts, versions(), record_tails(), 0u8..3, 0u32..5).prop_map(move |(host, version, tail, content, kind)| {
-        let id = endpoint(host).id();
-        match kind {
-            0 => Record::Report(report(host, version, content, tail)),
-            1 => Record::Card(Box::new(metadata(host, version, tail))),
-            2 => Record::Departure(Departure { id, version, end: None, tail }),
-            3 => Record::Suspicion(Suspicion { id, version, by: endpoint(host / 2).id(), signature: None, tail }),
-            _ => Record::Unknown(UnknownRecord { kind: 9 + u32::from(content), id, version, body: tail }),
-        }
-    })
+    (0..hosts, versions(), record_trailing_bytes(), 0u8..3, 0u32..5).prop_map(
+        move |(host, version, tail, content, kind)| {
+            let id = endpoint(host).id();
+            match kind {
+                0 => Record::Report(report(host, version, content, tail)),
+                1 => Record::Card(Box::new(metadata(host, version, tail))),
+                2 => Record::Departure(Departure { id, version, end: None, tail }),
+                3 => Record::Suspicion(Suspicion { id, version, by: endpoint(host / 2).id(), signature: None, tail }),
+                _ => Record::Unknown(UnknownRecord { kind: 9 + u32::from(content), id, version, body: tail }),
+            }
+        },
+    )
 }
 
 /// Arbitrary messages about these hosts.
@@ -81,13 +83,13 @@ fn messages(hosts: u8, records_max: usize) -> impl Strategy<Value = Message> {
 }
 
 /// A node, its clock, and the largest output count of any step.
-struct Harness {
+struct NodeHarness {
     node: Node,
     now: Timestamp,
     max_outputs: usize,
 }
 
-impl Harness {
+impl NodeHarness {
     fn new(hosts_max: usize) -> Self {
         let now = Timestamp::from_micros(1_000_000_000);
         let mut harness = Self {
@@ -95,12 +97,12 @@ impl Harness {
             now,
             max_outputs: 0,
         };
-        harness.step(Input::Tick);
-        harness.step(Input::SampleTaken(LocalSample::default()));
+        harness.step(NodeInput::Tick);
+        harness.step(NodeInput::SampleTaken(LocalSample::default()));
         harness
     }
 
-    fn step(&mut self, input: Input) -> Vec<Output> {
+    fn step(&mut self, input: NodeInput) -> Vec<NodeOutput> {
         let mut out = Vec::new();
         self.node.step(self.now, input, &mut out);
         assert!(self.node.next_deadline() >= self.now, "a deadline in the past would look like a stall");
@@ -108,10 +110,10 @@ impl Harness {
         out
     }
 
-    fn receive(&mut self, sender_number: u8, message: Message) -> Vec<Output> {
+    fn receive(&mut self, sender_number: u8, message: Message) -> Vec<NodeOutput> {
         let member = Some(endpoint(sender_number).id());
         let sender = Sender { address: endpoint(sender_number).socket(), session: session(sender_number), member };
-        self.step(Input::Received { sender, queue_delay: Duration::ZERO, message })
+        self.step(NodeInput::Received { sender, queue_delay: Duration::ZERO, message })
     }
 
     fn add_host(&mut self, host: u8, version: Version) {
@@ -124,26 +126,26 @@ impl Harness {
 
     /// Delivers a welcome from `host`.
     fn receive_welcome(&mut self, host: u8) {
-        self.step(Input::WelcomeReceived { address: endpoint(host).socket(), session: session(host) });
+        self.step(NodeInput::WelcomeReceived { address: endpoint(host).socket(), session: session(host) });
     }
 
     /// Runs for `duration` without incoming traffic.
-    fn run(&mut self, duration: Duration) -> Vec<Output> {
+    fn run(&mut self, duration: Duration) -> Vec<NodeOutput> {
         let end = self.now.after(duration);
         let mut outputs = Vec::new();
         while self.node.next_deadline() <= end {
             self.now = self.now.max(self.node.next_deadline());
-            outputs.extend(self.step(Input::Tick));
+            outputs.extend(self.step(NodeInput::Tick));
             let is_sample_requested =
-                outputs.iter().rev().take(self.max_outputs).any(|output| *output == Output::TakeSample);
+                outputs.iter().rev().take(self.max_outputs).any(|output| *output == NodeOutput::TakeSample);
             if is_sample_requested {
-                outputs.retain(|output| *output != Output::TakeSample);
+                outputs.retain(|output| *output != NodeOutput::TakeSample);
                 // A sample that starts an incarnation requests another sample.
                 let mut needs_sample = true;
                 while needs_sample {
-                    let mut out = self.step(Input::SampleTaken(LocalSample::default()));
-                    needs_sample = out.contains(&Output::TakeSample);
-                    out.retain(|output| *output != Output::TakeSample);
+                    let mut out = self.step(NodeInput::SampleTaken(LocalSample::default()));
+                    needs_sample = out.contains(&NodeOutput::TakeSample);
+                    out.retain(|output| *output != NodeOutput::TakeSample);
                     outputs.append(&mut out);
                 }
             }
@@ -159,10 +161,10 @@ impl Harness {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: PROPTEST_CASES, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn merging_is_commutative_associative_and_idempotent(
+    fn record_merge_is_commutative_associative_and_idempotent(
         inputs in prop::collection::vec((records(3), 0i64..4), 1..12),
         shuffle_seed in any::<u64>(),
     ) {
@@ -181,10 +183,10 @@ proptest! {
     }
 
     #[test]
-    fn no_input_removes_a_live_host(
+    fn live_host_survives_arbitrary_messages(
         inputs in prop::collection::vec((0u8..8, messages(4, 6)), 1..20),
     ) {
-        let mut harness = Harness::new(6);
+        let mut harness = NodeHarness::new(6);
         for host in 0..4 {
             harness.add_host(host, Version { incarnation: 4, sequence: 1 });
         }
@@ -204,10 +206,10 @@ proptest! {
     }
 
     #[test]
-    fn only_owner_raises_its_version(
+    fn host_version_rises_only_with_its_own_records(
         inputs in prop::collection::vec((0u8..4, records(4)), 1..30),
     ) {
-        let mut harness = Harness::new(HOSTS_MAX);
+        let mut harness = NodeHarness::new(HOSTS_MAX);
         let mut highest = [Version::default(); 4];
         for (sender_number, value) in inputs {
             let owner = (0..4u8).find(|host| endpoint(*host).id() == value.id()).unwrap_or_default();
@@ -223,11 +225,11 @@ proptest! {
     }
 
     #[test]
-    fn memory_and_outputs_are_bounded(
+    fn node_memory_and_output_count_stay_bounded(
         hosts_max in 2usize..12,
         inputs in prop::collection::vec((any::<u8>(), messages(199, 40)), 1..20),
     ) {
-        let mut harness = Harness::new(hosts_max);
+        let mut harness = NodeHarness::new(hosts_max);
         for (sender_number, message) in inputs {
             harness.receive(sender_number, message);
             harness.run(Duration::from_millis(700));
@@ -238,14 +240,14 @@ proptest! {
 
     #[test]
     fn unknown_fields_are_relayed_unchanged(bytes in any::<[u8; 9]>(), kind in 9u32..99) {
-        let mut harness = Harness::new(HOSTS_MAX);
+        let mut harness = NodeHarness::new(HOSTS_MAX);
         // Add enough hosts to form groups.
         for host in 0..60 {
             harness.add_host(host, Version { incarnation: 4, sequence: 1 });
         }
         harness.run(Duration::from_millis(100));
         let (local_id, version) = (harness.node.id(), Version { incarnation: 4, sequence: 2 });
-        let shared_bits = |host: &u8| crate::cluster::gossip::state::groups::shared_bits(endpoint(*host).id(), local_id);
+        let shared_bits = |host: &u8| crate::cluster::gossip::state::groups::common_prefix_bits(endpoint(*host).id(), local_id);
         let origin = (0..60).min_by_key(shared_bits).unwrap();
         let tail = Body(bytes.into());
         let sent = BTreeSet::from([
@@ -258,7 +260,7 @@ proptest! {
         let relayed: BTreeSet<Record> = outputs
             .into_iter()
             .filter_map(|output| match output {
-                Output::Send { message: Message::Bundle { records }, .. } => Some(records),
+                NodeOutput::Send { message: Message::Bundle { records }, .. } => Some(records),
                 _ => None,
             })
             .flatten()
@@ -271,7 +273,7 @@ proptest! {
 
 #[test]
 fn host_supersedes_forged_higher_version() {
-    let mut harness = Harness::new(HOSTS_MAX);
+    let mut harness = NodeHarness::new(HOSTS_MAX);
     harness.add_host(1, Version { incarnation: 1, sequence: 1 });
     let local_id = harness.node.id();
     let forged = Record::Report(Report {
@@ -283,8 +285,8 @@ fn host_supersedes_forged_higher_version() {
 }
 
 #[test]
-fn forged_max_version_forces_new_id() {
-    let mut harness = Harness::new(HOSTS_MAX);
+fn forged_maximum_version_makes_host_change_id() {
+    let mut harness = NodeHarness::new(HOSTS_MAX);
     harness.add_host(1, Version { incarnation: 1, sequence: 1 });
     let before = harness.node.id();
     let forged = Record::Report(Report { id: before, ..report(200, Version::MAX, 0, Body::default()) });
@@ -295,18 +297,18 @@ fn forged_max_version_forces_new_id() {
 
 #[test]
 fn new_incarnation_keeps_metrics_until_next_sample() {
-    let mut harness = Harness::new(HOSTS_MAX);
+    let mut harness = NodeHarness::new(HOSTS_MAX);
     let (id, before) = (harness.node.id(), harness.node.stored_version(harness.node.id()));
     let forged = report(200, Version { incarnation: before.incarnation + 1, sequence: 1 }, 0, Body::default());
     let value = Record::Report(Report { id, ..forged });
     let out = harness.receive(1, Message::Bundle { records: vec![Aged { age: Age::default(), value }] });
-    assert!(out.contains(&Output::TakeSample) && harness.node.stored_version(id) > before);
+    assert!(out.contains(&NodeOutput::TakeSample) && harness.node.stored_version(id) > before);
     assert!(harness.node.row(harness.now, id).is_some_and(|row| row.quick.is_some()));
 }
 
 #[test]
-fn unchanged_rows_are_reused() {
-    let mut harness = Harness::new(HOSTS_MAX);
+fn unchanged_host_table_rows_are_reused() {
+    let mut harness = NodeHarness::new(HOSTS_MAX);
     for host in 1..4 {
         harness.add_host(host, Version { incarnation: 1, sequence: 1 });
     }
@@ -321,7 +323,7 @@ fn unchanged_rows_are_reused() {
 #[test]
 fn sequence_overflow_starts_new_incarnation_or_id() {
     for incarnation in [7, u64::MAX] {
-        let mut harness = Harness::new(HOSTS_MAX);
+        let mut harness = NodeHarness::new(HOSTS_MAX);
         harness.add_host(1, Version { incarnation: 1, sequence: 1 });
         let before = harness.node.id();
         harness.node.components.local_host.set_version(Version { incarnation, sequence: u32::MAX - 2 });
@@ -345,13 +347,13 @@ fn sequence_overflow_starts_new_incarnation_or_id() {
 
 #[test]
 fn reply_to_unknown_peer_goes_to_source_address() {
-    let mut harness = Harness::new(HOSTS_MAX);
+    let mut harness = NodeHarness::new(HOSTS_MAX);
     let address: SocketAddr = "198.51.100.7:4000".parse().unwrap();
     let sender = Sender { address, session: session(9), member: None };
     let out =
-        harness.step(Input::Received { sender, queue_delay: Duration::ZERO, message: Message::Ping { token: 5 } });
+        harness.step(NodeInput::Received { sender, queue_delay: Duration::ZERO, message: Message::Ping { token: 5 } });
     let to = crate::model::Destination::Stranger { address, session: session(9) };
-    assert!(out.contains(&Output::Send { to, message: Message::Pong { token: 5 } }));
+    assert!(out.contains(&NodeOutput::Send { to, message: Message::Pong { token: 5 } }));
 }
 
 impl Node {
@@ -392,7 +394,7 @@ fn metadata_with_unusable_address_is_rejected() {
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: None,
-            max_datagram: 1200,
+            max_datagram_bytes: 1200,
         };
         let now = Timestamp::default();
         let mut node = Node::new(now, settings, identity, session(1).into(), 1_800_000_000, 7);
@@ -409,8 +411,8 @@ fn metadata_with_unusable_address_is_rejected() {
         let records = records.map(|value| Aged { age: Age::from_hundredths(0), value }).to_vec();
         let sender = Sender { address: (endpoint_at(sender).address, 1288).into(), session: session(2), member: None };
         let message = Message::Bundle { records };
-        node.step(now, Input::Received { sender, queue_delay: Duration::ZERO, message }, &mut Vec::new());
-        let welcome = Input::WelcomeReceived { address: endpoint.socket(), session: session(2) };
+        node.step(now, NodeInput::Received { sender, queue_delay: Duration::ZERO, message }, &mut Vec::new());
+        let welcome = NodeInput::WelcomeReceived { address: endpoint.socket(), session: session(2) };
         node.step(now, welcome, &mut Vec::new());
         assert_eq!(
             node.row(now, endpoint.id()).is_some(),

@@ -11,17 +11,18 @@ use crate::model::{
 
 use super::Node;
 use crate::cluster::gossip::MembershipSummary;
-use crate::cluster::gossip::context::Context;
-use crate::cluster::gossip::state::roster::{Host, Stored};
+use crate::cluster::gossip::context::GossipContext;
+use crate::cluster::gossip::state::roster::{Host, StoredRecord};
 
 impl Host {
     /// The row shown to clients, or `None` without metadata. `is_local` marks the local host.
     pub fn row(&self, state: HostState, is_local: bool) -> Option<Row> {
-        let Stored { created_at: metadata_created_at, record: metadata } = self.metadata.as_ref()?;
+        let StoredRecord { created_at: metadata_created_at, record: metadata } = self.metadata.as_ref()?;
         // A report from another incarnation supplies neither metrics nor age; the metadata's own age is used instead.
         // The local host keeps its last metrics until the next sample.
-        let is_current_incarnation =
-            |stored: &&Stored<Report>| is_local || stored.record.version.incarnation == metadata.version.incarnation;
+        let is_current_incarnation = |stored: &&StoredRecord<Report>| {
+            is_local || stored.record.version.incarnation == metadata.version.incarnation
+        };
         let report = self.report.as_ref().filter(is_current_incarnation);
         Some(Row {
             card: Arc::clone(metadata),
@@ -36,7 +37,7 @@ impl Host {
 
 impl Node {
     /// The row of `host`. Isolation makes this host unavailable only to its peers: it can still run its own users' work.
-    fn row_of(&self, cx: &Context, id: NodeId, host: &Host) -> Option<Row> {
+    fn row_of(&self, cx: &GossipContext, id: NodeId, host: &Host) -> Option<Row> {
         let is_local = id == cx.local_id;
         let mut row = host.row(cx.state_of(id, host), is_local)?;
         if is_local {
@@ -150,13 +151,13 @@ impl Node {
             let metadata = self.roster.get(**id).and_then(|host| host.metadata.as_ref());
             metadata.is_some_and(|stored| preferred_key_id.is_some_and(|key| !stored.record.key_ids.contains(&key)))
         };
-        let without_key = self.live_set.live_ids.iter().filter(lacks_key).count();
+        let members_without_key = self.live_set.live_ids.iter().filter(lacks_key).count();
         MembershipSummary {
             hosts: self.live_set.counts,
             last_heard: self.components.discovery.last_heard().map(|last_heard| now.since(last_heard)),
             isolated: self.components.discovery.is_isolated(),
             has_duplicate_id: self.components.local_host.has_duplicate_id(),
-            members_without_preferred_key: u32::try_from(without_key).unwrap_or(u32::MAX),
+            members_without_preferred_key: u32::try_from(members_without_key).unwrap_or(u32::MAX),
         }
     }
 
@@ -168,14 +169,15 @@ impl Node {
 
     /// Maps each interval in use, in hundredths of a second, to its number of live hosts and an example.
     #[must_use]
-    pub fn intervals(&self) -> BTreeMap<u32, (u32, HostName)> {
-        let mut intervals = BTreeMap::new();
+    pub fn report_intervals_in_use(&self) -> BTreeMap<u32, (u32, HostName)> {
+        let mut report_intervals_in_use = BTreeMap::new();
         let metadata_records = self.live_set.live_ids.iter().filter_map(|id| self.roster.get(*id)?.metadata.as_ref());
         for metadata in metadata_records.map(|stored| &stored.record) {
-            let (hosts, _) =
-                intervals.entry(metadata.interval.as_hundredths()).or_insert_with(|| (0, metadata.name.clone()));
+            let (hosts, _) = report_intervals_in_use
+                .entry(metadata.interval.as_hundredths())
+                .or_insert_with(|| (0, metadata.name.clone()));
             *hosts += 1;
         }
-        intervals
+        report_intervals_in_use
     }
 }

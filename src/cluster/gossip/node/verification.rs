@@ -8,7 +8,7 @@ use crate::model::{NodeId, Sender, Timestamp};
 
 impl Node {
     /// The sender's address, if it is verified and may vouch for others.
-    pub(super) fn voucher_address(&self, sender: &Sender) -> Option<IpAddr> {
+    pub(super) fn confirming_peer_address(&self, sender: &Sender) -> Option<IpAddr> {
         let is_verified_sender =
             |id: &NodeId| self.roster.is_verified(*id) && self.roster.session_of(*id) == Some(sender.session);
         match sender.member.filter(is_verified_sender) {
@@ -18,10 +18,10 @@ impl Node {
     }
 
     /// Records that a member at `voucher` reported `id`.
-    pub(super) fn record_voucher(&mut self, now: Timestamp, id: NodeId, voucher: Option<IpAddr>) {
-        let Some(voucher) = voucher.filter(|voucher| self.roster.is_new_voucher(id, *voucher)) else { return };
-        if self.with_components(now, |components, cx, _| components.corroboration.try_charge_voucher(cx, voucher))
-            && self.roster.vouch(id, voucher)
+    pub(super) fn record_peer_confirmation(&mut self, now: Timestamp, id: NodeId, voucher: Option<IpAddr>) {
+        let Some(voucher) = voucher.filter(|voucher| self.roster.is_new_confirming_peer(id, *voucher)) else { return };
+        if self.with_components(now, |components, cx, _| components.corroboration.try_consume_vouch_quota(cx, voucher))
+            && self.roster.add_peer_confirmation(id, voucher)
         {
             self.mark_verified(id);
         }
@@ -40,26 +40,31 @@ impl Node {
     }
 
     /// Treats a matching digest as vouching for every metadata record that it covered.
-    pub(super) fn vouch_for_digest(&mut self, now: Timestamp, sender: &Sender) {
-        if let Some(compared_at) = self.components.corroboration.take_comparison(sender.session) {
-            self.vouch_for_covered(now, sender, |_, first_seen| first_seen <= compared_at);
+    pub(super) fn confirm_hosts_in_digest(&mut self, now: Timestamp, sender: &Sender) {
+        if let Some(compared_at) = self.components.corroboration.take_digest_comparison(sender.session) {
+            self.confirm_covered_hosts(now, sender, |_, first_seen| first_seen <= compared_at);
         }
     }
 
     /// Treats matching buckets as vouching for their metadata records.
-    pub(super) fn vouch_for_matching_buckets(&mut self, now: Timestamp, sender: &Sender, differing: &[usize]) {
-        self.vouch_for_covered(now, sender, |id, _| !is_in_buckets(id, differing));
+    pub(super) fn confirm_hosts_in_equal_buckets(&mut self, now: Timestamp, sender: &Sender, differing: &[usize]) {
+        self.confirm_covered_hosts(now, sender, |id, _| !is_in_buckets(id, differing));
     }
 
-    fn vouch_for_covered(&mut self, now: Timestamp, sender: &Sender, is_covered: impl Fn(NodeId, Timestamp) -> bool) {
-        let voucher = self.voucher_address(sender).filter(|_| !self.components.corroboration.is_empty());
+    fn confirm_covered_hosts(
+        &mut self,
+        now: Timestamp,
+        sender: &Sender,
+        is_covered: impl Fn(NodeId, Timestamp) -> bool,
+    ) {
+        let voucher = self.confirming_peer_address(sender).filter(|_| !self.components.corroboration.is_empty());
         if voucher.is_some() {
             let session_first_seen = |id: NodeId| self.roster.get(id).map(|host| host.session_first_seen());
             let unverified = self.components.corroboration.unverified();
-            let covered: Vec<NodeId> = unverified
+            let covered_hosts: Vec<NodeId> = unverified
                 .filter(|id| session_first_seen(*id).is_some_and(|first_seen| is_covered(*id, first_seen)))
                 .collect();
-            covered.into_iter().for_each(|id| self.record_voucher(now, id, voucher));
+            covered_hosts.into_iter().for_each(|id| self.record_peer_confirmation(now, id, voucher));
         }
     }
 }

@@ -9,10 +9,10 @@ use crate::model::{
 };
 
 use super::peer_order::PeerOrder;
-use crate::cluster::gossip::Mechanism;
+use crate::cluster::gossip::ProtocolMechanism;
 use crate::cluster::gossip::broadcast::relay_selector::PeerSelector;
 use crate::cluster::gossip::contacts;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::roster::Host;
 use crate::cluster::rate_limit::TokenBucket;
 
@@ -24,10 +24,10 @@ const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// After a membership change, whose broadcast may be lost, comparisons run ten times as often for this long.
 const FAST_SYNC_DURATION: Duration = Duration::from_secs(10);
-const FAST_SYNC_FACTOR: u32 = 10;
+const FAST_SYNC_SPEEDUP: u32 = 10;
 
 /// If more than one bucket in this many differs, as after a partition, the initial sync restarts.
-const RESYNC_SHARE_DIVISOR: usize = 8;
+const RESYNC_BUCKET_COUNT_DIVISOR: usize = 8;
 
 /// Metadata records per full response, which spans several datagrams.
 const FULL_RESPONSE_RECORDS: usize = 28;
@@ -44,7 +44,7 @@ const SMALL_RESPONSE_REFILL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Peers suggested to a new host when we are overloaded, so that a cold start spreads out instead of queueing at the
 /// seeds.
-const REFERRED_PEERS: usize = 2;
+const PEERS_PER_REFERRAL: usize = 2;
 const REFERRAL_BURST: u32 = 500;
 const REFERRAL_REFILL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -87,16 +87,16 @@ pub(crate) struct DigestSync {
     peer_order: PeerOrder,
     deadline: Timestamp,
     fast_sync_until: Timestamp,
-    full_response_limit: TokenBucket,
-    small_response_limit: TokenBucket,
-    referral_limit: TokenBucket,
-    rejected: BTreeMap<NodeId, Timestamp>,
+    full_response_rate_limit: TokenBucket,
+    small_response_rate_limit: TokenBucket,
+    referral_rate_limit: TokenBucket,
+    rejected_hosts: BTreeMap<NodeId, Timestamp>,
     /// Backoff of peers whose recent comparisons yielded nothing.
-    backoffs: BTreeMap<NodeId, Backoff>,
+    backoffs: BTreeMap<NodeId, PeerBackoff>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Backoff {
+struct PeerBackoff {
     duration: Duration,
     until: Timestamp,
 }
@@ -155,13 +155,13 @@ enum DigestScope {
 }
 
 /// Whether a host's metadata is included in digests.
-fn is_in_digest(cx: &Context, id: NodeId, host: &Host) -> bool {
+fn is_in_digest(cx: &GossipContext, id: NodeId, host: &Host) -> bool {
     host.metadata.is_some()
         && !host.is_suspected()
         && matches!(cx.state_of(id, host), HostState::Fresh | HostState::Late)
 }
 
-fn bucket_hashes(cx: &Context, scope: DigestScope) -> [u64; Message::BUCKETS] {
+fn bucket_hashes(cx: &GossipContext, scope: DigestScope) -> [u64; Message::BUCKETS] {
     let mut hashes = [0u64; Message::BUCKETS];
     for (id, host) in cx.roster.iter() {
         let is_in_scope = match scope {
@@ -177,33 +177,33 @@ fn bucket_hashes(cx: &Context, scope: DigestScope) -> [u64; Message::BUCKETS] {
 }
 
 /// The digest of all metadata records.
-pub(crate) fn table_digest(cx: &Context) -> u64 {
+pub(crate) fn table_digest(cx: &GossipContext) -> u64 {
     combine_hashes(&bucket_hashes(cx, DigestScope::AllStored))
 }
 
 /// The buckets whose hashes differ from ours.
-pub(crate) fn differing_buckets(cx: &Context, hashes: &[u32]) -> Vec<usize> {
+pub(crate) fn differing_buckets(cx: &GossipContext, hashes: &[u32]) -> Vec<usize> {
     mismatched_buckets(cx, DigestScope::AllStored, hashes)
 }
 
 /// Excludes buckets that differ only by our unverified hosts, since the peer has nothing new in them.
-pub(crate) fn buckets_with_new_records(cx: &Context, hashes: &[u32], differing: Vec<usize>) -> Vec<usize> {
+pub(crate) fn buckets_with_new_records(cx: &GossipContext, hashes: &[u32], differing: Vec<usize>) -> Vec<usize> {
     let mismatched = mismatched_buckets(cx, DigestScope::VerifiedAndRequester(None), hashes);
     differing.into_iter().filter(|bucket| mismatched.contains(bucket)).collect()
 }
 
-fn mismatched_buckets(cx: &Context, scope: DigestScope, hashes: &[u32]) -> Vec<usize> {
+fn mismatched_buckets(cx: &GossipContext, scope: DigestScope, hashes: &[u32]) -> Vec<usize> {
     let local_hashes = truncate_hashes(&bucket_hashes(cx, scope));
     (0..Message::BUCKETS).filter(|index| hashes.get(*index) != local_hashes.get(*index)).collect()
 }
 
 /// Whether enough buckets differ to restart the initial sync.
 pub(crate) fn needs_full_resync(differing: &[usize]) -> bool {
-    differing.len() > Message::BUCKETS / RESYNC_SHARE_DIVISOR
+    differing.len() > Message::BUCKETS / RESYNC_BUCKET_COUNT_DIVISOR
 }
 
 /// Responds to a peer's digest.
-pub(crate) fn handle_digest(cx: &Context, sender: &Sender, hash: u64, confirm: bool, out: &mut Effects) {
+pub(crate) fn handle_digest(cx: &GossipContext, sender: &Sender, hash: u64, confirm: bool, out: &mut Effects) {
     let requester = cx.reply_destination(sender);
     let local_hashes = bucket_hashes(cx, DigestScope::VerifiedAndRequester(sender.member));
     if combine_hashes(&local_hashes) != hash {
@@ -219,10 +219,10 @@ impl DigestSync {
             peer_order: PeerOrder::default(),
             deadline: now,
             fast_sync_until: now,
-            full_response_limit: TokenBucket::new(now, FULL_RESPONSE_BURST, FULL_RESPONSE_REFILL_INTERVAL),
-            small_response_limit: TokenBucket::new(now, SMALL_RESPONSE_BURST, SMALL_RESPONSE_REFILL_INTERVAL),
-            referral_limit: TokenBucket::new(now, REFERRAL_BURST, REFERRAL_REFILL_INTERVAL),
-            rejected: BTreeMap::new(),
+            full_response_rate_limit: TokenBucket::new(now, FULL_RESPONSE_BURST, FULL_RESPONSE_REFILL_INTERVAL),
+            small_response_rate_limit: TokenBucket::new(now, SMALL_RESPONSE_BURST, SMALL_RESPONSE_REFILL_INTERVAL),
+            referral_rate_limit: TokenBucket::new(now, REFERRAL_BURST, REFERRAL_REFILL_INTERVAL),
+            rejected_hosts: BTreeMap::new(),
             backoffs: BTreeMap::new(),
         }
     }
@@ -235,7 +235,7 @@ impl DigestSync {
     pub fn start_fast_sync(&mut self, now: Timestamp) {
         if self.fast_sync_until <= now {
             // Scale the remaining delay so that hosts stay desynchronised.
-            self.deadline = now.after(self.deadline.since(now) / FAST_SYNC_FACTOR);
+            self.deadline = now.after(self.deadline.since(now) / FAST_SYNC_SPEEDUP);
         }
         self.fast_sync_until = now.after(FAST_SYNC_DURATION);
     }
@@ -246,25 +246,25 @@ impl DigestSync {
     }
 
     /// Suppresses requests for a rejected host until `until`.
-    pub fn reject(&mut self, id: NodeId, until: Timestamp) {
-        if self.rejected.len() < REJECTED_IDS_MAX || self.rejected.contains_key(&id) {
-            self.rejected.insert(id, until);
+    pub fn reject_host_until(&mut self, id: NodeId, until: Timestamp) {
+        if self.rejected_hosts.len() < REJECTED_IDS_MAX || self.rejected_hosts.contains_key(&id) {
+            self.rejected_hosts.insert(id, until);
         }
     }
 
     pub fn is_rejected(&self, id: NodeId, now: Timestamp) -> bool {
-        self.rejected.get(&id).is_some_and(|until| *until > now)
+        self.rejected_hosts.get(&id).is_some_and(|until| *until > now)
     }
 
     /// Clears the rejections after `valid_ips` is reloaded.
-    pub fn clear_rejected(&mut self) {
-        self.rejected.clear();
+    pub fn clear_rejected_hosts(&mut self) {
+        self.rejected_hosts.clear();
     }
 
     /// Starts a comparison if one is due. `confirm` requests a response even if the digests match.
     pub fn tick(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         rng: &mut SeededRng,
         peer_selector: &PeerSelector,
         confirm: bool,
@@ -274,10 +274,10 @@ impl DigestSync {
             return;
         }
         let delay = (cx.settings.interval / SYNCS_PER_INTERVAL).max(SYNC_INTERVAL_MIN);
-        let delay = if cx.now < self.fast_sync_until { delay / FAST_SYNC_FACTOR } else { delay };
+        let delay = if cx.now < self.fast_sync_until { delay / FAST_SYNC_SPEEDUP } else { delay };
         self.deadline = cx.now.after(rng.jitter(delay, 5));
-        self.rejected.retain(|_, until| *until > cx.now);
-        if cx.is_joining || cx.settings.is_disabled(Mechanism::Comparisons) {
+        self.rejected_hosts.retain(|_, until| *until > cx.now);
+        if cx.is_joining || cx.settings.is_disabled(ProtocolMechanism::Comparisons) {
             return;
         }
         for _ in 0..SKIPPED_PEERS_MAX {
@@ -294,11 +294,11 @@ impl DigestSync {
     }
 
     /// Doubles the backoff for `peer`. [`Self::reset_backoff`] resets it.
-    pub fn back_off(&mut self, cx: &Context, peer: NodeId) {
+    pub fn back_off(&mut self, cx: &GossipContext, peer: NodeId) {
         if cx.roster.get(peer).is_some() {
             let previous = self.backoffs.get(&peer).map_or(Duration::ZERO, |backoff| backoff.duration);
             let duration = (previous * 2).clamp(cx.settings.interval, cx.settings.interval * BACKOFF_INTERVALS_MAX);
-            self.backoffs.insert(peer, Backoff { duration, until: cx.now.after(duration) });
+            self.backoffs.insert(peer, PeerBackoff { duration, until: cx.now.after(duration) });
         }
     }
 
@@ -309,7 +309,7 @@ impl DigestSync {
 
     /// Builds range requests that each fit a datagram, merging nearby ranges. During the initial sync, ranges merge
     /// only within a group, because each goes to a contact there.
-    pub fn build_requests(&self, cx: &Context, differing: &[usize]) -> Vec<Message> {
+    pub fn build_requests(&self, cx: &GossipContext, differing: &[usize]) -> Vec<Message> {
         let mut requests = Vec::new();
         let mut pending_range: Option<(NodeId, NodeId, Vec<KnownVersion>)> = None;
         for index in differing {
@@ -324,7 +324,7 @@ impl DigestSync {
                 }
             }
             requests.extend(pending_range.take());
-            let mut ranges = split_range(from, to, self.known_versions_in(cx, from, to));
+            let mut ranges = split_id_range(from, to, self.known_versions_in(cx, from, to));
             pending_range = ranges.pop();
             requests.extend(ranges);
         }
@@ -333,23 +333,23 @@ impl DigestSync {
     }
 
     /// Our metadata versions in a range. Rejected hosts get the maximum version so that they are not sent.
-    fn known_versions_in(&self, cx: &Context, from: NodeId, to: NodeId) -> Vec<KnownVersion> {
+    fn known_versions_in(&self, cx: &GossipContext, from: NodeId, to: NodeId) -> Vec<KnownVersion> {
         let stored = cx.roster.range(from, to).filter(|(_, host)| host.metadata.is_some());
         let mut known: Vec<KnownVersion> = stored
             .filter(|(id, host)| is_in_digest(cx, *id, host) || host.has_left())
             .map(|(id, host)| KnownVersion { id, version: host.metadata_version() })
             .collect();
-        let rejected = self.rejected.range(from..=to).filter(|(_, until)| **until > cx.now);
-        known.extend(rejected.map(|(id, _)| KnownVersion { id: *id, version: Version::MAX }));
+        let rejected_hosts = self.rejected_hosts.range(from..=to).filter(|(_, until)| **until > cx.now);
+        known.extend(rejected_hosts.map(|(id, _)| KnownVersion { id: *id, version: Version::MAX }));
         known.sort_unstable();
         known.dedup_by_key(|known| known.id);
         known
     }
 
     /// Sends the metadata records that the requester lacks, and requests those that it has newer.
-    pub fn handle_range_request(
+    pub fn handle_id_range_request(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         rng: &mut SeededRng,
         request: &MetadataRequest,
         out: &mut Effects,
@@ -358,7 +358,7 @@ impl DigestSync {
         let Some(size) = self.allowed_response_size(cx.now, requester) else {
             let needs_referral = known.iter().all(|known| known.id != cx.local_id);
             return if needs_referral {
-                self.send_referral(cx, rng, requester, out)
+                self.suggest_other_peers(cx, rng, requester, out)
             } else {
                 out.push(Effect::Send(requester, Message::Busy))
             };
@@ -409,7 +409,7 @@ impl DigestSync {
     }
 
     /// Responds to a request for specific metadata records.
-    pub fn handle_id_request(&mut self, cx: &Context, requester: Destination, ids: &[NodeId], out: &mut Effects) {
+    pub fn handle_id_request(&mut self, cx: &GossipContext, requester: Destination, ids: &[NodeId], out: &mut Effects) {
         let Some(size) = self.allowed_response_size(cx.now, requester) else { return };
         let records = cx.roster.metadata_and_reports(cx.now, ids.iter().copied().take(size.max_records()));
         out.extend(size.build_response(requester, records));
@@ -418,20 +418,26 @@ impl DigestSync {
     /// The response size that the rate limits allow, if any.
     fn allowed_response_size(&mut self, now: Timestamp, requester: Destination) -> Option<ResponseSize> {
         let is_member = matches!(requester, Destination::Member(_));
-        if is_member && self.full_response_limit.try_take(now) {
+        if is_member && self.full_response_rate_limit.try_take(now) {
             Some(ResponseSize::Full)
         } else {
-            self.small_response_limit.try_take(now).then_some(ResponseSize::Small)
+            self.small_response_rate_limit.try_take(now).then_some(ResponseSize::Small)
         }
     }
 
     /// Sends a new host our metadata and that of a few peers to try instead.
-    fn send_referral(&mut self, cx: &Context, rng: &mut SeededRng, requester: Destination, out: &mut Effects) {
-        if !self.referral_limit.try_take(cx.now) {
+    fn suggest_other_peers(
+        &mut self,
+        cx: &GossipContext,
+        rng: &mut SeededRng,
+        requester: Destination,
+        out: &mut Effects,
+    ) {
+        if !self.referral_rate_limit.try_take(cx.now) {
             return;
         }
         let mut referred_ids = BTreeSet::from([cx.local_id]);
-        referred_ids.extend((0..REFERRED_PEERS).filter_map(|_| rng.choose(&cx.live_set.live_ids).copied()));
+        referred_ids.extend((0..PEERS_PER_REFERRAL).filter_map(|_| rng.choose(&cx.live_set.live_ids).copied()));
         if let Destination::Member(id) = requester {
             referred_ids.remove(&id);
         }
@@ -453,7 +459,7 @@ fn truncate_hashes(buckets: &[u64]) -> Vec<u32> {
 }
 
 /// Splits an id range into pieces of at most [`Message::REQUESTED_HOSTS_MAX`] known hosts.
-fn split_range(from: NodeId, to: NodeId, known: Vec<KnownVersion>) -> Vec<(NodeId, NodeId, Vec<KnownVersion>)> {
+fn split_id_range(from: NodeId, to: NodeId, known: Vec<KnownVersion>) -> Vec<(NodeId, NodeId, Vec<KnownVersion>)> {
     let mut ranges = Vec::new();
     let mut start = from;
     let mut rest = known.as_slice();

@@ -3,10 +3,10 @@
 use crate::model::{NodeId, SeededRng};
 
 use crate::cluster::gossip::broadcast::relay_selector::PeerSelector;
-use crate::cluster::gossip::context::Context;
+use crate::cluster::gossip::context::GossipContext;
 
 /// Maximum unresponsive members skipped per selection.
-const SKIPS_MAX: usize = 64;
+const SKIPPED_PEERS_MAX: usize = 64;
 
 /// A shuffled member list and a cursor.
 #[derive(Clone, Debug, Default)]
@@ -32,10 +32,15 @@ impl PeerOrder {
     }
 
     /// Picks one of our relays or the next responsive member.
-    pub fn next_peer(&mut self, cx: &Context, rng: &mut SeededRng, peer_selector: &PeerSelector) -> Option<NodeId> {
+    pub fn next_peer(
+        &mut self,
+        cx: &GossipContext,
+        rng: &mut SeededRng,
+        peer_selector: &PeerSelector,
+    ) -> Option<NodeId> {
         peer_selector.preferred_peer(cx, rng).or_else(|| {
             self.update_members(&cx.live_set.live_ids, cx.local_id, rng);
-            (0..SKIPS_MAX).find_map(|_| self.next(rng).filter(|id| peer_selector.is_responsive(*id)))
+            (0..SKIPPED_PEERS_MAX).find_map(|_| self.next(rng).filter(|id| peer_selector.is_responsive(*id)))
         })
     }
 
@@ -56,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn visits_every_current_member_after_churn() {
+    fn peer_rotation_visits_all_members_after_joins_and_leaves() {
         let ids: Vec<NodeId> = (0..30u8).map(|i| NodeId::from_bytes([i, 0, 0, 0, 0, 0])).collect();
         let (mut peer_order, mut rng) = (PeerOrder::default(), SeededRng::new(1));
         peer_order.update_members(&ids[..20], ids[0], &mut rng);

@@ -9,9 +9,9 @@ use crate::model::{
 };
 
 use super::peer_order::PeerOrder;
-use crate::cluster::gossip::Mechanism;
+use crate::cluster::gossip::ProtocolMechanism;
 use crate::cluster::gossip::broadcast::relay_selector::PeerSelector;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::outgoing::limit_unknown_records;
 use crate::cluster::gossip::state::roster::Host;
@@ -23,10 +23,10 @@ pub(crate) const METADATA_REQUEST_IDS_MAX: usize = 64;
 const SCANS_PER_INTERVAL: u32 = 12;
 
 /// A report is overdue at this percentage of T, which covers jitter and the relay's batching delay.
-const OVERDUE_PERCENT: u32 = 135;
+const OVERDUE_PERCENT_OF_INTERVAL: u32 = 135;
 
 /// Maximum percentage of hosts per request, so that one peer does not send the whole table after an outage.
-const REQUESTED_HOSTS_PERCENT: usize = 40;
+const REQUEST_PERCENT_OF_LIVE_HOSTS: usize = 40;
 
 /// Exponential backoff for metadata requests. Responses can be lost, but a constantly changing metadata record must not
 /// cause constant requests.
@@ -34,7 +34,7 @@ const REQUEST_BACKOFF_BASE: Duration = Duration::from_secs(1);
 const BACKOFF_DOUBLINGS_MAX: u32 = 5;
 
 /// The backoff resets after this long without a request.
-const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(60);
+const BACKOFF_RESET_DELAY: Duration = Duration::from_secs(60);
 
 /// After this many consecutive missed reports we ask the origin directly, which signals a failed relay. At 10% loss
 /// this happens by chance for one report in 150.
@@ -56,14 +56,14 @@ struct MissedReport {
     /// The version preceding the missed report.
     version: Version,
     consecutive_misses: u8,
-    is_owner_asked: bool,
+    was_requested_from_origin: bool,
 }
 
 /// State of report repair.
 #[derive(Clone, Debug)]
 pub(crate) struct ReportRepair {
     peer_order: PeerOrder,
-    ready_at: Timestamp,
+    earliest_tick_time: Timestamp,
     deadline: Timestamp,
     /// Recent metadata requests.
     metadata_requests: BTreeMap<NodeId, MetadataBackoff>,
@@ -75,7 +75,7 @@ impl ReportRepair {
     pub fn new(now: Timestamp) -> Self {
         Self {
             peer_order: PeerOrder::default(),
-            ready_at: now,
+            earliest_tick_time: now,
             deadline: now,
             metadata_requests: BTreeMap::new(),
             missed_reports: BTreeMap::new(),
@@ -83,8 +83,8 @@ impl ReportRepair {
     }
 
     /// From this time, any tick scans the table.
-    pub fn ready_at(&self) -> Timestamp {
-        self.ready_at
+    pub fn earliest_tick_time(&self) -> Timestamp {
+        self.earliest_tick_time
     }
 
     /// When a scan needs a tick of its own, because it may find something.
@@ -99,16 +99,16 @@ impl ReportRepair {
     }
 
     /// Whether to request the metadata of `id` now. Records the request if so.
-    pub fn try_request_metadata(&mut self, cx: &Context, id: NodeId) -> bool {
+    pub fn try_request_metadata(&mut self, cx: &GossipContext, id: NodeId) -> bool {
         cx.roster.get(id).is_some_and(|host| !host.has_current_metadata())
             && self.try_request_newer_metadata(cx.now, id)
     }
 
     /// Like [`Self::try_request_metadata`], after a record that does not match the stored metadata record.
     pub fn try_request_newer_metadata(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.deadline = self.ready_at;
+        self.deadline = self.earliest_tick_time;
         let backoff =
-            self.metadata_requests.get(&id).filter(|backoff| now.since(backoff.last_request_at) <= BACKOFF_RESET_AFTER);
+            self.metadata_requests.get(&id).filter(|backoff| now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
         let doublings = match backoff {
             Some(backoff)
                 if now.since(backoff.last_request_at) < REQUEST_BACKOFF_BASE * 2u32.pow(backoff.doublings) =>
@@ -125,20 +125,21 @@ impl ReportRepair {
         true
     }
 
-    pub fn tick(&mut self, cx: &Context, rng: &mut SeededRng, peer_selector: &PeerSelector, out: &mut Effects) {
-        if self.ready_at > cx.now {
+    pub fn tick(&mut self, cx: &GossipContext, rng: &mut SeededRng, peer_selector: &PeerSelector, out: &mut Effects) {
+        if self.earliest_tick_time > cx.now {
             return;
         }
         let delay = rng.jitter(cx.settings.interval / SCANS_PER_INTERVAL, 5);
         let next_overdue_at = next_overdue_at(cx);
-        self.ready_at = cx.now.after(delay);
+        self.earliest_tick_time = cx.now.after(delay);
         // Half a period is the mean delay of a periodic scan.
-        self.deadline = next_overdue_at.after(delay / 2).max(self.ready_at);
-        self.metadata_requests.retain(|_, backoff| cx.now.since(backoff.last_request_at) <= BACKOFF_RESET_AFTER);
+        self.deadline = next_overdue_at.after(delay / 2).max(self.earliest_tick_time);
+        self.metadata_requests.retain(|_, backoff| cx.now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
         if next_overdue_at > cx.now {
             return;
         }
-        let mut overdue = if cx.settings.is_disabled(Mechanism::Looks) { Vec::new() } else { overdue_reports(cx, rng) };
+        let mut overdue =
+            if cx.settings.is_disabled(ProtocolMechanism::Looks) { Vec::new() } else { overdue_reports(cx, rng) };
         let missing_metadata = self.hosts_without_metadata(cx);
         if overdue.is_empty() && missing_metadata.is_empty() {
             return;
@@ -159,7 +160,7 @@ impl ReportRepair {
     /// Removes from `overdue` one host whose reports are repeatedly missed, to be asked directly.
     fn pick_direct_request(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         overdue: &mut Vec<KnownVersion>,
         peer_selector: &PeerSelector,
     ) -> Option<KnownVersion> {
@@ -167,29 +168,30 @@ impl ReportRepair {
             let stored = cx.roster.get(*id).map(Host::version);
             stored == Some(missed.version) || stored == missed.version.next()
         });
-        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS {
+        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return None;
         }
         for KnownVersion { id, version } in overdue.iter().copied() {
             let previous = self.missed_reports.get(&id).copied();
             if previous.is_none_or(|previous| previous.version != version) {
                 let consecutive_misses = previous.map_or(1, |previous| previous.consecutive_misses.saturating_add(1));
-                self.missed_reports.insert(id, MissedReport { version, consecutive_misses, is_owner_asked: false });
+                self.missed_reports
+                    .insert(id, MissedReport { version, consecutive_misses, was_requested_from_origin: false });
             }
         }
         let index = overdue.iter().position(|known| {
             let missed = self.missed_reports.get(&known.id);
-            missed
-                .is_some_and(|missed| missed.consecutive_misses >= CONSECUTIVE_MISS_THRESHOLD && !missed.is_owner_asked)
-                && peer_selector.is_responsive(known.id)
+            missed.is_some_and(|missed| {
+                missed.consecutive_misses >= CONSECUTIVE_MISS_THRESHOLD && !missed.was_requested_from_origin
+            }) && peer_selector.is_responsive(known.id)
         })?;
         let known = overdue.swap_remove(index);
-        self.missed_reports.get_mut(&known.id).into_iter().for_each(|missed| missed.is_owner_asked = true);
+        self.missed_reports.get_mut(&known.id).into_iter().for_each(|missed| missed.was_requested_from_origin = true);
         Some(known)
     }
 
     /// Reporting hosts whose current metadata record is missing.
-    fn hosts_without_metadata(&mut self, cx: &Context) -> Vec<NodeId> {
+    fn hosts_without_metadata(&mut self, cx: &GossipContext) -> Vec<NodeId> {
         let missing = cx.roster.iter().filter(|(id, host)| *id != cx.local_id && !host.has_current_metadata());
         let missing = missing.map(|(id, _)| id).take(METADATA_REQUEST_IDS_MAX);
         missing.filter(|id| self.try_request_metadata(cx, *id)).collect()
@@ -197,15 +199,16 @@ impl ReportRepair {
 }
 
 /// The age at which the report of `host` is overdue.
-fn age_limit(cx: &Context, host: &Host) -> Duration {
-    cx.live_set.expiry(host).interval * OVERDUE_PERCENT / 100
+fn overdue_report_age(cx: &GossipContext, host: &Host) -> Duration {
+    cx.live_set.expiry(host).interval * OVERDUE_PERCENT_OF_INTERVAL / 100
 }
 
 /// The earliest time at which there can be something to request if nothing arrives, at most T from now.
-fn next_overdue_at(cx: &Context) -> Timestamp {
+fn next_overdue_at(cx: &GossipContext) -> Timestamp {
     let mut earliest = cx.now.after(cx.settings.interval);
     for (id, host) in cx.roster.iter().filter(|(id, _)| *id != cx.local_id) {
-        let overdue_at = host.report.as_ref().map_or(cx.now, |stored| stored.created_at.after(age_limit(cx, host)));
+        let overdue_at =
+            host.report.as_ref().map_or(cx.now, |stored| stored.created_at.after(overdue_report_age(cx, host)));
         if overdue_at < earliest && cx.live_set.is_live(id) {
             earliest = overdue_at;
         }
@@ -217,16 +220,16 @@ fn next_overdue_at(cx: &Context) -> Timestamp {
 }
 
 /// Live, unsuspected hosts with overdue reports; a random subset if there are too many.
-fn overdue_reports(cx: &Context, rng: &mut SeededRng) -> Vec<KnownVersion> {
+fn overdue_reports(cx: &GossipContext, rng: &mut SeededRng) -> Vec<KnownVersion> {
     let mut overdue = Vec::new();
     for (id, host) in cx.roster.iter() {
         let is_overdue =
-            host.report.as_ref().is_none_or(|stored| cx.now.since(stored.created_at) > age_limit(cx, host));
+            host.report.as_ref().is_none_or(|stored| cx.now.since(stored.created_at) > overdue_report_age(cx, host));
         if is_overdue && id != cx.local_id && cx.live_set.is_live(id) && !host.is_suspected() {
             overdue.push(KnownVersion { id, version: host.version() });
         }
     }
-    let max_count = (cx.live_set.live_ids.len() * REQUESTED_HOSTS_PERCENT / 100).max(1);
+    let max_count = (cx.live_set.live_ids.len() * REQUEST_PERCENT_OF_LIVE_HOSTS / 100).max(1);
     if overdue.len() > max_count {
         rng.shuffle(&mut overdue);
         overdue.truncate(max_count);
@@ -235,7 +238,12 @@ fn overdue_reports(cx: &Context, rng: &mut SeededRng) -> Vec<KnownVersion> {
 }
 
 /// Responds with newer reports, departures and suspicions.
-pub(crate) fn handle_report_request(cx: &Context, requester: Destination, known: &[KnownVersion], out: &mut Effects) {
+pub(crate) fn handle_report_request(
+    cx: &GossipContext,
+    requester: Destination,
+    known: &[KnownVersion],
+    out: &mut Effects,
+) {
     let mut records: Vec<Aged<Record>> = known.iter().flat_map(|known| records_newer_than(cx, *known)).collect();
     limit_unknown_records(&mut records);
     if !records.is_empty() {
@@ -243,7 +251,7 @@ pub(crate) fn handle_report_request(cx: &Context, requester: Destination, known:
     }
 }
 
-fn records_newer_than(cx: &Context, known: KnownVersion) -> Vec<Aged<Record>> {
+fn records_newer_than(cx: &GossipContext, known: KnownVersion) -> Vec<Aged<Record>> {
     let Some(host) = cx.roster.get(known.id).filter(|host| host.is_verified()) else { return Vec::new() };
     if host.version() <= known.version {
         return cx.roster.suspicion_of(cx.now, known.id).into_iter().collect();
@@ -269,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn report_is_requested_at_135_percent_of_interval() {
+    fn overdue_report_is_requested_after_1_35_intervals() {
         let mut fixture = Fixture::new(2);
         fixture.advance_millis(27_000);
         assert_eq!(first_scan_effects(&fixture), []);
@@ -280,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn request_covers_at_most_40_percent_of_hosts() {
+    fn repair_request_covers_at_most_40_percent_of_hosts() {
         let mut fixture = Fixture::new(10);
         fixture.advance_millis(30_000);
         let out = first_scan_effects(&fixture);
@@ -289,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn scan_skips_unresponsive_peers_and_retries() {
+    fn report_repair_skips_unresponsive_peers_and_retries() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(30_000);
         let (mut repair, mut rng, mut out) = (ReportRepair::new(fixture.now), SeededRng::new(1), Effects::new());
@@ -309,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn origin_is_asked_directly_after_three_misses() {
+    fn host_is_asked_directly_after_three_missed_reports() {
         let mut fixture = Fixture::new(40);
         fixture.live_set.prefix_bits = groups::choose_prefix_bits(&fixture.live_set.live_ids);
         let (mut repair, mut rng, peer_fixture) =
@@ -367,7 +375,7 @@ mod tests {
         assert_eq!(respond(&fixture), []);
         fixture.publish_report(1);
         fixture.advance_millis(1_000);
-        fixture.accuse(fixture.id(2), fixture.id(3));
+        fixture.add_suspicion(fixture.id(2), fixture.id(3));
         let out = respond(&fixture);
         let [Effect::SendResponse(_, records)] = &out[..] else { panic!("{out:?}") };
         let returned: Vec<(NodeId, bool)> =

@@ -6,38 +6,38 @@ use std::time::Duration;
 use crate::model::{Destination, Message, NodeId, Sender, Timestamp, Version};
 
 use crate::cluster::gossip::broadcast::relay::RecordRef;
-use crate::cluster::gossip::context::{Context, Effect, Effects};
-use crate::cluster::gossip::validate::address::echo_metadata;
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
+use crate::cluster::gossip::validate::address::echo_metadata_to_owner;
 
 /// Minimum time between notices to one host.
-const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+const STALE_RECORD_NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum hosts notified per second. More would be fake.
 const NOTIFIED_HOSTS_MAX: usize = 1_024;
 
 /// When each host was last notified.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StaleOwners {
+pub(crate) struct StaleRecordNotifier {
     notified_at: BTreeMap<NodeId, Timestamp>,
 }
 
-impl StaleOwners {
+impl StaleRecordNotifier {
     /// Notifies the owner of `record_ref` that we hold `version`.
     pub fn notify(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         sender: &Sender,
         record_ref: &RecordRef,
         version: Version,
         out: &mut Effects,
     ) {
         if self.notified_at.len() >= NOTIFIED_HOSTS_MAX {
-            self.notified_at.retain(|_, notified_at| cx.now.since(*notified_at) < NOTICE_INTERVAL);
+            self.notified_at.retain(|_, notified_at| cx.now.since(*notified_at) < STALE_RECORD_NOTICE_INTERVAL);
         }
         let was_notified = self
             .notified_at
             .get(&record_ref.id)
-            .is_some_and(|notified_at| cx.now.since(*notified_at) < NOTICE_INTERVAL);
+            .is_some_and(|notified_at| cx.now.since(*notified_at) < STALE_RECORD_NOTICE_INTERVAL);
         let Some(host) =
             cx.roster.get(record_ref.id).filter(|_| !was_notified && self.notified_at.len() < NOTIFIED_HOSTS_MAX)
         else {
@@ -51,7 +51,7 @@ impl StaleOwners {
         let destination = Destination::Stranger { address: sender.address, session: sender.session };
         let destination = if sender.member == Some(record_ref.id) { cx.reply_destination(sender) } else { destination };
         if is_metadata_conflict {
-            echo_metadata(cx, record_ref.id, destination, out);
+            echo_metadata_to_owner(cx, record_ref.id, destination, out);
         } else {
             out.push(Effect::Send(destination, Message::YourVersion { version }));
         }
@@ -65,7 +65,7 @@ mod tests {
     use crate::model::{Record, SessionId};
 
     #[test]
-    fn stale_owner_is_notified_once_per_second() {
+    fn host_with_outdated_record_is_notified_once_per_second() {
         let mut fixture = Fixture::new(3);
         let id = fixture.id(1);
         let record_ref = RecordRef::from_record(&Record::Report(
@@ -74,7 +74,7 @@ mod tests {
         let (address, session) = (fixture.roster.socket_of(id).unwrap(), fixture.roster.session_of(id).unwrap());
         let sender = Sender { address, session, member: Some(id) };
         let (version, mut owners, mut out) =
-            (Version { incarnation: 7, sequence: 3 }, StaleOwners::default(), Effects::new());
+            (Version { incarnation: 7, sequence: 3 }, StaleRecordNotifier::default(), Effects::new());
         for (millis, expected_notices) in [(0, 1), (999, 1), (1, 2)] {
             fixture.advance_millis(millis);
             owners.notify(&fixture.context(), &sender, &record_ref, version, &mut out);

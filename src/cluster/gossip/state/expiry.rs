@@ -22,12 +22,12 @@ impl Expiry {
 
     /// Maximum record age for adding a host. It is half the removal age, so that a sync cannot revive a host that peers
     /// are about to drop.
-    pub fn max_admission_age(self) -> Duration {
+    pub fn max_age_of_new_host_record(self) -> Duration {
         self.removal_age() / 2
     }
 
     /// How long departed and dead hosts are kept in order to reject old copies of their records.
-    pub fn tombstone_age(self) -> Duration {
+    pub fn tombstone_lifetime(self) -> Duration {
         self.removal_age() * 10
     }
 }

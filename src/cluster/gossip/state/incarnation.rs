@@ -9,10 +9,10 @@ use crate::model::Timestamp;
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// Safety margin, because hosts disagree on where the limit is.
-const SAFETY_MARGIN: Duration = Duration::from_secs(86_400);
+const INCARNATION_LIMIT_MARGIN: Duration = Duration::from_secs(86_400);
 
 /// 1 December 2026 as Unix time. An earlier clock is treated as unset and imposes no limit.
-const EARLIEST_VALID_TIME: u64 = 1_796_083_200;
+const EARLIEST_VALID_UNIX_SECONDS: u64 = 1_796_083_200;
 
 /// The wall clock, extrapolated from its last reading.
 #[derive(Clone, Copy, Debug)]
@@ -30,30 +30,34 @@ impl IncarnationClock {
         self.wall_seconds.saturating_add(now.since(self.read_at).as_secs())
     }
 
-    fn is_set(self, now: Timestamp) -> bool {
-        self.wall_seconds(now) >= EARLIEST_VALID_TIME
+    fn is_wall_clock_set(self, now: Timestamp) -> bool {
+        self.wall_seconds(now) >= EARLIEST_VALID_UNIX_SECONDS
     }
 
     /// The highest acceptable incarnation.
     pub fn max_incarnation(self, now: Timestamp) -> u64 {
-        if self.is_set(now) { self.wall_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs()) } else { u64::MAX }
+        if self.is_wall_clock_set(now) {
+            self.wall_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs())
+        } else {
+            u64::MAX
+        }
     }
 
     /// The highest incarnation that we may use, leaving a margin for peers with slower clocks.
     pub fn max_local_incarnation(self, now: Timestamp) -> u64 {
-        self.max_incarnation(now) - SAFETY_MARGIN.as_secs()
+        self.max_incarnation(now) - INCARNATION_LIMIT_MARGIN.as_secs()
     }
 
     /// Whether every peer with a roughly correct clock rejects `incarnation`, so that it need not be superseded.
     pub fn is_implausible(self, now: Timestamp, incarnation: u64) -> bool {
-        incarnation > self.max_incarnation(now).saturating_add(SAFETY_MARGIN.as_secs())
+        incarnation > self.max_incarnation(now).saturating_add(INCARNATION_LIMIT_MARGIN.as_secs())
     }
 
     /// Handles a clock jump and returns the new time if it is a plausible incarnation. A backward jump never lowers the
     /// limit, since the old time may have been right.
-    pub fn handle_jump(&mut self, now: Timestamp, wall_seconds: u64) -> Option<u64> {
+    pub fn handle_clock_jump(&mut self, now: Timestamp, wall_seconds: u64) -> Option<u64> {
         let plausible_limit = self.wall_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs() / 2);
-        let is_plausible = !self.is_set(now) || wall_seconds <= plausible_limit;
+        let is_plausible = !self.is_wall_clock_set(now) || wall_seconds <= plausible_limit;
         *self = Self::new(now, wall_seconds.max(self.wall_seconds(now)));
         is_plausible.then_some(wall_seconds)
     }
@@ -68,22 +72,22 @@ mod tests {
         let (start, year) = (Timestamp::ZERO, 365 * 86_400);
         let later = start.after(Duration::from_secs(100));
         assert_eq!(
-            IncarnationClock::new(start, EARLIEST_VALID_TIME).max_incarnation(later),
-            EARLIEST_VALID_TIME + 100 + year
+            IncarnationClock::new(start, EARLIEST_VALID_UNIX_SECONDS).max_incarnation(later),
+            EARLIEST_VALID_UNIX_SECONDS + 100 + year
         );
         assert_eq!(IncarnationClock::new(start, 5).max_incarnation(later), u64::MAX);
         let mut clock = IncarnationClock::new(start, 5);
         assert_eq!(
-            clock.handle_jump(later, EARLIEST_VALID_TIME + 9),
-            Some(EARLIEST_VALID_TIME + 9),
+            clock.handle_clock_jump(later, EARLIEST_VALID_UNIX_SECONDS + 9),
+            Some(EARLIEST_VALID_UNIX_SECONDS + 9),
             "the clock is set for the first time"
         );
-        assert_eq!(clock.handle_jump(later, EARLIEST_VALID_TIME + 10 * year), None, "ten years ahead");
-        let mut clock = IncarnationClock::new(start, EARLIEST_VALID_TIME + 10 * year);
-        assert_eq!(clock.handle_jump(start, EARLIEST_VALID_TIME), Some(EARLIEST_VALID_TIME));
+        assert_eq!(clock.handle_clock_jump(later, EARLIEST_VALID_UNIX_SECONDS + 10 * year), None, "ten years ahead");
+        let mut clock = IncarnationClock::new(start, EARLIEST_VALID_UNIX_SECONDS + 10 * year);
+        assert_eq!(clock.handle_clock_jump(start, EARLIEST_VALID_UNIX_SECONDS), Some(EARLIEST_VALID_UNIX_SECONDS));
         assert_eq!(
             clock.max_incarnation(start),
-            EARLIEST_VALID_TIME + 11 * year,
+            EARLIEST_VALID_UNIX_SECONDS + 11 * year,
             "a backward jump must not lower the limit"
         );
     }

@@ -8,10 +8,10 @@ use crate::model::{HostMetadata, HostState, NodeId, StateCounts, Timestamp};
 use super::expiry::Expiry;
 use super::groups;
 use super::roster::{Host, Roster};
-use crate::cluster::gossip::{Event, Mechanism, Settings};
+use crate::cluster::gossip::{Event, ProtocolMechanism, Settings};
 
 /// Hosts age without any input, so the set refreshes every fifth of the median T, clamped to this range.
-const REFRESH_DIVISOR: u32 = 5;
+const REFRESHES_PER_INTERVAL: u32 = 5;
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
@@ -37,7 +37,7 @@ pub(crate) struct LiveSet {
     /// Per-host state for change detection, sorted by id.
     tracked_states: Vec<(NodeId, TrackedState)>,
     refreshed_at: Timestamp,
-    ready_at: Timestamp,
+    earliest_refresh_time: Timestamp,
     deadline: Timestamp,
 }
 
@@ -52,7 +52,7 @@ struct TrackedState {
 
 /// Changes since the previous refresh.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Changes {
+pub(crate) struct MembershipChanges {
     /// Expired hosts to remove from the table.
     pub expired: Vec<NodeId>,
     pub events: Vec<Event>,
@@ -65,12 +65,12 @@ impl LiveSet {
         Self {
             live_ids: Vec::new(),
             ring: Vec::new(),
-            prefix_bits: groups::DIRECT_MODE_BITS,
+            prefix_bits: groups::DIRECT_MODE_PREFIX_BITS,
             median_interval: interval,
             counts: StateCounts::default(),
             tracked_states: Vec::new(),
             refreshed_at: now.before(REFRESH_DEBOUNCE),
-            ready_at: now,
+            earliest_refresh_time: now,
             deadline: now,
         }
     }
@@ -81,8 +81,8 @@ impl LiveSet {
     }
 
     /// From this time, any step refreshes the set.
-    pub fn ready_at(&self) -> Timestamp {
-        self.ready_at.min(self.deadline)
+    pub fn earliest_refresh_time(&self) -> Timestamp {
+        self.earliest_refresh_time.min(self.deadline)
     }
 
     /// When a refresh needs a tick of its own.
@@ -105,7 +105,7 @@ impl LiveSet {
     }
 
     /// Computes the next live set from the table. An isolated node expires no entries.
-    pub fn compute_next(
+    pub fn compute_next_live_set(
         &self,
         now: Timestamp,
         local_id: NodeId,
@@ -113,9 +113,9 @@ impl LiveSet {
         settings: &Settings,
         is_isolated: bool,
         is_unreachable: impl Fn(NodeId) -> bool,
-    ) -> (Self, Changes) {
+    ) -> (Self, MembershipChanges) {
         let mut live_set = Self::new(now, self.median_interval);
-        let mut changes = Changes::default();
+        let mut changes = MembershipChanges::default();
         let mut previous = self.tracked_states.iter().peekable();
         let mut intervals = Vec::with_capacity(self.live_ids.len());
         let mut earliest_grace_end = Timestamp::from_micros(i64::MAX);
@@ -133,8 +133,9 @@ impl LiveSet {
             };
             let mut tracked = tracked.unwrap_or_default();
             let state = self.state_of(now, host, id == local_id);
-            *counter_for(&mut live_set.counts, state) += 1;
-            let grace_ends = host.grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
+            *counter_for_state(&mut live_set.counts, state) += 1;
+            let grace_ends =
+                host.suspicion_grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
             let next_grace_end = grace_ends.filter(|end| *end > now).min();
             earliest_grace_end = next_grace_end.into_iter().fold(earliest_grace_end, Timestamp::min);
             if tracked.logged_state != Some(state) && !(state == HostState::Suspect && next_grace_end.is_some()) {
@@ -164,20 +165,20 @@ impl LiveSet {
         }
         let is_unchanged = live_set.live_ids == self.live_ids;
         live_set.prefix_bits = match settings.disabled_mechanism {
-            Some(Mechanism::Groups) => groups::DIRECT_MODE_BITS,
+            Some(ProtocolMechanism::Groups) => groups::DIRECT_MODE_PREFIX_BITS,
             _ if is_unchanged => self.prefix_bits,
             _ => groups::choose_prefix_bits(&live_set.live_ids),
         };
         let refresh_interval =
-            (live_set.median_interval / REFRESH_DIVISOR).clamp(REFRESH_INTERVAL_MIN, REFRESH_INTERVAL_MAX);
+            (live_set.median_interval / REFRESHES_PER_INTERVAL).clamp(REFRESH_INTERVAL_MIN, REFRESH_INTERVAL_MAX);
         live_set.refreshed_at = now;
-        live_set.ready_at = now.after(refresh_interval);
+        live_set.earliest_refresh_time = now.after(refresh_interval);
         live_set.deadline = now.after(refresh_interval + refresh_interval / 2).min(earliest_grace_end);
         (live_set, changes)
     }
 }
 
-fn counter_for(counts: &mut StateCounts, state: HostState) -> &mut u32 {
+fn counter_for_state(counts: &mut StateCounts, state: HostState) -> &mut u32 {
     match state {
         HostState::Fresh => &mut counts.fresh,
         HostState::Late => &mut counts.late,

@@ -5,7 +5,7 @@ use crate::model::{Aged, NodeId, Record, Timestamp};
 use super::roster::Roster;
 
 /// Maximum bytes of unknown record kinds per response: about one datagram.
-const UNKNOWN_BYTES_MAX: usize = 1_024;
+const UNKNOWN_RECORD_BYTES_MAX: usize = 1_024;
 
 impl Roster {
     /// A host's latest report and its records of unknown kinds.
@@ -65,7 +65,7 @@ impl Roster {
 
 /// Limits unknown record kinds in a response. They are also broadcast with every report.
 pub(crate) fn limit_unknown_records(records: &mut Vec<Aged<Record>>) {
-    let mut bytes_left = UNKNOWN_BYTES_MAX;
+    let mut bytes_left = UNKNOWN_RECORD_BYTES_MAX;
     records.retain(|record| {
         let Record::Unknown(_) = record.value else { return true };
         let bytes_after = bytes_left.checked_sub(record.value.wire_bytes());

@@ -18,28 +18,28 @@ use crate::model::{
 use super::expiry::Expiry;
 
 /// Maximum unknown record kinds stored per host, which bounds what later versions can add.
-const UNKNOWN_KINDS_MAX: usize = 4;
+const UNKNOWN_RECORD_KINDS_MAX: usize = 4;
 
 /// Allows private daemons alongside the system one, but stops one machine from filling the table.
 const HOSTS_PER_ADDRESS_MAX: usize = 8;
 
 /// Delay before a suspicion takes effect, so that a refutation can arrive first.
-pub(crate) const SUSPICION_GRACE: Duration = Duration::from_millis(700);
+pub(crate) const SUSPICION_GRACE_PERIOD: Duration = Duration::from_millis(700);
 
 /// A record up to this much older than a suspicion still refutes it, because each hop rounds ages up. The silence that
 /// causes a suspicion is much longer.
-const SUSPICION_SLACK: Duration = Duration::from_millis(300);
+const SUSPICION_TIME_TOLERANCE: Duration = Duration::from_millis(300);
 
 /// A record and its creation time on the local clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stored<R> {
+pub(crate) struct StoredRecord<R> {
     pub created_at: Timestamp,
     pub record: R,
 }
 
 /// Evidence for the address and session on a host's metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Verification {
+enum VerificationState {
     #[default]
     Unverified,
     /// One member, at this address, vouches for it.
@@ -51,24 +51,24 @@ enum Verification {
 /// The table entry of one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Host {
-    pub metadata: Option<Stored<Arc<HostMetadata>>>,
+    pub metadata: Option<StoredRecord<Arc<HostMetadata>>>,
     /// Frequently read metadata fields, cached to avoid pointer chasing in table scans.
     metadata_cache: MetadataCache,
-    pub report: Option<Stored<Report>>,
+    pub report: Option<StoredRecord<Report>>,
     /// Arrival time of the report, so that a false age cannot expire the host immediately.
     report_received_at: Option<Timestamp>,
-    pub unknown_records: Vec<Stored<UnknownRecord>>,
+    pub unknown_records: Vec<StoredRecord<UnknownRecord>>,
     /// Boxed, like `suspicion`, because few hosts have one.
-    pub departure: Option<Box<Stored<Departure>>>,
-    pub suspicion: Option<Box<Stored<Suspicion>>>,
+    pub departure: Option<Box<StoredRecord<Departure>>>,
+    pub suspicion: Option<Box<StoredRecord<Suspicion>>>,
     /// Arrival time of the suspicion, which starts the grace period.
     pub suspicion_received_at: Timestamp,
     /// The latest stored version that an accuser also knew. That report is no refutation, whatever age it claims.
-    accused_version: Option<Version>,
+    suspected_version: Option<Version>,
     /// When the host's current session was first seen.
     session_first_seen: Timestamp,
     /// Evidence for the current session.
-    verification: Verification,
+    verification: VerificationState,
     /// When an authenticated datagram last arrived from the host.
     pub last_heard: Option<Timestamp>,
 }
@@ -117,7 +117,7 @@ impl Host {
 
     /// Whether the address and session are verified. Only verified hosts are listed, relayed and used as peers.
     pub fn is_verified(&self) -> bool {
-        self.verification == Verification::Verified
+        self.verification == VerificationState::Verified
     }
 
     /// The latest report or departure version.
@@ -139,7 +139,7 @@ impl Host {
 
     /// Detects an inflated age, which could expire a live host. A report cannot predate its predecessor, and a copy
     /// cannot be much older than the first one received.
-    pub fn has_inflated_age(&self, created_at: Timestamp, report: &Report, expiry: Expiry) -> bool {
+    pub fn is_report_implausibly_old(&self, created_at: Timestamp, report: &Report, expiry: Expiry) -> bool {
         let Some((stored, received_at)) = self.report.as_ref().zip(self.report_received_at) else { return false };
         let is_next =
             report.version > stored.record.version && report.version.incarnation == stored.record.version.incarnation;
@@ -176,13 +176,13 @@ impl Host {
 
     /// Whether an unrefuted suspicion is stored.
     pub fn has_unrefuted_suspicion(&self) -> bool {
-        let is_unrefuted = |stored: &Stored<Suspicion>| {
-            let is_accused_version = self.accused_version == Some(self.version())
+        let is_unrefuted = |stored: &StoredRecord<Suspicion>| {
+            let is_accused_version = self.suspected_version == Some(self.version())
                 && self.version().incarnation >= self.metadata_version().incarnation;
             is_accused_version
                 || self
                     .newest_record_at()
-                    .is_none_or(|created_at| created_at <= stored.created_at.before(SUSPICION_SLACK))
+                    .is_none_or(|created_at| created_at <= stored.created_at.before(SUSPICION_TIME_TOLERANCE))
         };
         self.suspicion.as_deref().is_some_and(is_unrefuted)
     }
@@ -194,8 +194,8 @@ impl Host {
     }
 
     /// When the active suspicion takes effect.
-    pub fn grace_end(&self) -> Option<Timestamp> {
-        self.is_suspected().then(|| self.suspicion_received_at.after(SUSPICION_GRACE))
+    pub fn suspicion_grace_end(&self) -> Option<Timestamp> {
+        self.is_suspected().then(|| self.suspicion_received_at.after(SUSPICION_GRACE_PERIOD))
     }
 
     pub fn state(&self, now: Timestamp, expiry: Expiry) -> HostState {
@@ -205,7 +205,7 @@ impl Host {
         let age = self.newest_record_at().map_or(Duration::MAX, |created_at| now.since(created_at));
         if age > expiry.removal_age() {
             HostState::Dead
-        } else if self.grace_end().is_some_and(|end| end <= now) {
+        } else if self.suspicion_grace_end().is_some_and(|end| end <= now) {
             HostState::Suspect
         } else if age > expiry.max_fresh_age() {
             HostState::Late
@@ -221,11 +221,11 @@ impl Host {
         let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.removal_age()));
         let newest_record_at =
             self.newest_record_at().max(departed_at).max(received_at).unwrap_or(Timestamp::from_micros(i64::MIN));
-        newest_record_at.after(if self.metadata.is_some() { expiry.tombstone_age() } else { expiry.removal_age() })
+        newest_record_at.after(if self.metadata.is_some() { expiry.tombstone_lifetime() } else { expiry.removal_age() })
     }
 
     fn update_metadata_cache(&mut self) {
-        let to_cache = |stored: &Stored<Arc<HostMetadata>>| MetadataCache {
+        let to_cache = |stored: &StoredRecord<Arc<HostMetadata>>| MetadataCache {
             version: stored.record.version,
             interval: stored.record.interval(),
             session: stored.record.session.get(),
@@ -242,7 +242,7 @@ impl Host {
                 let outdated = departure_version
                     .filter(|departure_version| *departure_version >= report.version)
                     .map(MergeResult::Outdated);
-                let merged = merge_slot(&mut self.report, created_at, report, |report| report.version);
+                let merged = merge_stored_record(&mut self.report, created_at, report, |report| report.version);
                 if merged == MergeResult::New {
                     self.report_received_at = Some(now);
                 }
@@ -253,8 +253,9 @@ impl Host {
                 let outdated = departure_version
                     .filter(|departure_version| departure_version.incarnation >= metadata.version.incarnation)
                     .map(MergeResult::Outdated);
-                let merged =
-                    merge_slot(&mut self.metadata, created_at, Arc::from(metadata), |metadata| metadata.version);
+                let merged = merge_stored_record(&mut self.metadata, created_at, Arc::from(metadata), |metadata| {
+                    metadata.version
+                });
                 outdated.unwrap_or(merged)
             }
             Record::Departure(departure) => {
@@ -262,7 +263,8 @@ impl Host {
                 let outdated = report_version
                     .filter(|report_version| *report_version > departure.version)
                     .map(MergeResult::Outdated);
-                let merged = merge_slot(&mut self.departure, created_at, departure, |departure| departure.version);
+                let merged =
+                    merge_stored_record(&mut self.departure, created_at, departure, |departure| departure.version);
                 outdated.unwrap_or(merged)
             }
             Record::Suspicion(suspicion) => {
@@ -271,14 +273,14 @@ impl Host {
                 let is_repeated =
                     self.suspicion.as_ref().is_some_and(|stored| stored.record.version == suspicion.version);
                 if suspicion.version >= self.version() {
-                    self.accused_version = Some(self.version());
+                    self.suspected_version = Some(self.version());
                 }
                 let is_newer = self
                     .suspicion
                     .as_ref()
                     .is_none_or(|stored| (created_at, &suspicion) > (stored.created_at, &stored.record));
                 if is_newer {
-                    self.suspicion = Some(Box::new(Stored { created_at, record: suspicion }));
+                    self.suspicion = Some(Box::new(StoredRecord { created_at, record: suspicion }));
                 } else if already_suspected || !self.is_suspected() {
                     return MergeResult::AlreadyKnown;
                 }
@@ -293,7 +295,7 @@ impl Host {
                 match slot {
                     Some(stored) => {
                         let mut updated = Some(stored.clone());
-                        let merged = merge_slot(&mut updated, created_at, unknown, |unknown| unknown.version);
+                        let merged = merge_stored_record(&mut updated, created_at, unknown, |unknown| unknown.version);
                         if let Some(updated) = updated {
                             *stored = updated;
                         }
@@ -301,9 +303,9 @@ impl Host {
                     }
                     None => {
                         let position = self.unknown_records.partition_point(|stored| stored.record.kind < unknown.kind);
-                        self.unknown_records.insert(position, Stored { created_at, record: unknown });
+                        self.unknown_records.insert(position, StoredRecord { created_at, record: unknown });
                         // Keep the lowest kinds, regardless of arrival order.
-                        self.unknown_records.truncate(UNKNOWN_KINDS_MAX);
+                        self.unknown_records.truncate(UNKNOWN_RECORD_KINDS_MAX);
                         MergeResult::New
                     }
                 }
@@ -313,19 +315,19 @@ impl Host {
 }
 
 /// The lattice join for one slot.
-fn merge_slot<R: Ord>(
-    slot: &mut Option<impl BorrowMut<Stored<R>> + From<Stored<R>>>,
+fn merge_stored_record<R: Ord>(
+    slot: &mut Option<impl BorrowMut<StoredRecord<R>> + From<StoredRecord<R>>>,
     created_at: Timestamp,
     record: R,
     version: impl Fn(&R) -> Version,
 ) -> MergeResult {
     let Some(stored) = slot.as_mut().map(BorrowMut::borrow_mut) else {
-        *slot = Some(Stored { created_at, record }.into());
+        *slot = Some(StoredRecord { created_at, record }.into());
         return MergeResult::New;
     };
     match version(&record).cmp(&version(&stored.record)) {
         std::cmp::Ordering::Greater => {
-            *stored = Stored { created_at, record };
+            *stored = StoredRecord { created_at, record };
             MergeResult::New
         }
         std::cmp::Ordering::Less => MergeResult::Outdated(version(&stored.record)),
@@ -394,7 +396,7 @@ impl Roster {
     /// Updates the local host's entry.
     pub fn update_local(&mut self, id: NodeId, update: impl FnOnce(&mut Host)) {
         let host = self.hosts.get_or_insert_with(id, Host::default);
-        host.verification = Verification::Verified;
+        host.verification = VerificationState::Verified;
         update(host);
         host.update_metadata_cache();
     }
@@ -406,25 +408,27 @@ impl Roster {
     /// Marks `id` as verified. Returns whether this is a change.
     pub fn mark_verified(&mut self, id: NodeId) -> bool {
         let Some(host) = self.hosts.get_mut(id).filter(|host| host.metadata.is_some()) else { return false };
-        std::mem::replace(&mut host.verification, Verification::Verified) != Verification::Verified
+        std::mem::replace(&mut host.verification, VerificationState::Verified) != VerificationState::Verified
     }
 
     /// Whether `voucher` adds evidence: `id` is unverified, is at another address, and has not been vouched for from
     /// there.
-    pub fn is_new_voucher(&self, id: NodeId, voucher: IpAddr) -> bool {
+    pub fn is_new_confirming_peer(&self, id: NodeId, voucher: IpAddr) -> bool {
         let is_new = |host: &Host| {
-            host.verification != Verification::Verified && host.verification != Verification::VouchedBy(voucher)
+            host.verification != VerificationState::Verified
+                && host.verification != VerificationState::VouchedBy(voucher)
         };
         self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != voucher)
     }
 
     /// Records that a member at `voucher` vouches for `id`. Returns whether this verifies it.
-    pub fn vouch(&mut self, id: NodeId, voucher: IpAddr) -> bool {
-        let is_new_voucher = self.is_new_voucher(id, voucher);
-        let Some(host) = self.hosts.get_mut(id).filter(|_| is_new_voucher) else { return false };
-        let is_second_voucher = host.verification != Verification::Unverified;
-        host.verification = if is_second_voucher { Verification::Verified } else { Verification::VouchedBy(voucher) };
-        is_second_voucher
+    pub fn add_peer_confirmation(&mut self, id: NodeId, voucher: IpAddr) -> bool {
+        let is_new_confirming_peer = self.is_new_confirming_peer(id, voucher);
+        let Some(host) = self.hosts.get_mut(id).filter(|_| is_new_confirming_peer) else { return false };
+        let is_second_confirmation = host.verification != VerificationState::Unverified;
+        host.verification =
+            if is_second_confirmation { VerificationState::Verified } else { VerificationState::VouchedBy(voucher) };
+        is_second_confirmation
     }
 
     pub fn len(&self) -> usize {
@@ -438,7 +442,7 @@ impl Roster {
     }
 
     /// Whether `address` has reached its host limit.
-    pub fn is_address_full(&self, address: IpAddr) -> bool {
+    pub fn is_address_at_host_limit(&self, address: IpAddr) -> bool {
         self.hosts_at(address).count() >= HOSTS_PER_ADDRESS_MAX
     }
 
@@ -455,7 +459,7 @@ impl Roster {
         host.update_metadata_cache();
         if host.metadata.as_ref().map(|stored| stored.record.session) != old_session {
             host.session_first_seen = now;
-            host.verification = Verification::Unverified;
+            host.verification = VerificationState::Unverified;
         }
         let new_address = host.metadata.as_ref().map(|stored| stored.record.endpoint.address);
         if old_address != new_address {

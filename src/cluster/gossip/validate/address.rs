@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::model::{Aged, Destination, HostMetadata, Message, NodeId, Record, Report, Sender, SessionId, Timestamp};
 
-use crate::cluster::gossip::context::{Context, Effect, Effects};
-use crate::cluster::gossip::state::roster::Stored;
+use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
+use crate::cluster::gossip::state::roster::StoredRecord;
 
 /// Attempts per validation. At 30% loss all three fail once in eight, and the address is treated as unresponsive.
 const HELLO_ATTEMPTS: u8 = 3;
@@ -28,17 +28,17 @@ const VALIDATIONS_MAX: usize = 4_096;
 const PENDING_METADATA_MAX: usize = 1_024;
 
 /// Ring neighbours on each side that echo a third-party metadata record to its owner.
-const ECHO_NEIGHBOURS: usize = 3;
+const ECHOING_NEIGHBOURS_PER_SIDE: usize = 3;
 
 /// Pending validations and cached results.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AddressValidator {
-    validations: BTreeMap<SocketAddr, Validation>,
+    validations: BTreeMap<SocketAddr, AddressValidation>,
     deadline: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
-struct Validation {
+struct AddressValidation {
     hellos_sent: u8,
     /// Time of the next retry, the timeout, or the expiry of the result.
     next_step_at: Timestamp,
@@ -46,20 +46,20 @@ struct Validation {
     /// Revalidate when the result expires, since the host may have restarted.
     needs_revalidation: bool,
     /// The metadata awaiting the result.
-    metadata: Option<Stored<Box<HostMetadata>>>,
+    metadata: Option<StoredRecord<Box<HostMetadata>>>,
     /// The report that accompanied it.
-    report: Option<Stored<Report>>,
+    report: Option<StoredRecord<Report>>,
     /// Members that supplied the metadata. Two suffice if the address does not respond.
-    vouchers: [Option<IpAddr>; 2],
+    confirming_peers: [Option<IpAddr>; 2],
 }
 
 /// A held metadata record that may now be merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReleasedMetadata {
     pub address: SocketAddr,
-    pub metadata: Stored<Box<HostMetadata>>,
-    pub report: Option<Stored<Report>>,
-    pub vouchers: [Option<IpAddr>; 2],
+    pub metadata: StoredRecord<Box<HostMetadata>>,
+    pub report: Option<StoredRecord<Report>>,
+    pub confirming_peers: [Option<IpAddr>; 2],
 }
 
 /// The result of a validation.
@@ -83,9 +83,9 @@ impl AddressValidator {
 
     /// Whether `metadata` must be held because it conflicts with a known host or its address is full. Starts the
     /// necessary validations.
-    pub fn defer_if_contested(
+    pub fn defer_if_metadata_conflicts(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         created_at: Timestamp,
         metadata: &HostMetadata,
         voucher: Option<IpAddr>,
@@ -93,14 +93,17 @@ impl AddressValidator {
     ) -> bool {
         let address = metadata.endpoint.socket();
         let stored = cx.roster.get(metadata.id).and_then(|host| Some((host, host.metadata.as_ref()?)));
-        let is_contested = match stored {
+        let has_conflict = match stored {
             Some((host, stored)) => {
                 let is_available = cx.state_of(metadata.id, host).is_available();
                 stored.record.session != metadata.session && metadata.version > stored.record.version && is_available
             }
-            None => cx.other_hosts_at(address, metadata.id).next().is_some() || cx.roster.is_address_full(address.ip()),
+            None => {
+                cx.other_hosts_at(address, metadata.id).next().is_some()
+                    || cx.roster.is_address_at_host_limit(address.ip())
+            }
         };
-        if !is_contested {
+        if !has_conflict {
             return false;
         }
         match self.validations.get(&address).and_then(|validation| validation.result) {
@@ -108,12 +111,20 @@ impl AddressValidator {
             // An unresponsive host keeps its entry while its reports arrive.
             Some(ValidationResult::TimedOut) => {
                 stored.is_none()
-                    && (cx.roster.is_address_full(address.ip())
+                    && (cx.roster.is_address_at_host_limit(address.ip())
                         || cx.other_hosts_at(address, metadata.id).any(|id| is_available(cx, id)))
             }
             Some(ValidationResult::Responded(_)) | None => {
-                self.validate(cx.now, address, Some(Stored { created_at, record: Box::new(metadata.clone()) }), out);
-                self.validations.get_mut(&address).into_iter().for_each(|validation| validation.add_voucher(voucher));
+                self.validate(
+                    cx.now,
+                    address,
+                    Some(StoredRecord { created_at, record: Box::new(metadata.clone()) }),
+                    out,
+                );
+                self.validations
+                    .get_mut(&address)
+                    .into_iter()
+                    .for_each(|validation| validation.add_confirming_peer(voucher));
                 self.validate_unverified_hosts(cx, address.ip(), out);
                 true
             }
@@ -121,8 +132,8 @@ impl AddressValidator {
     }
 
     /// Validates the unverified hosts at a full address.
-    fn validate_unverified_hosts(&mut self, cx: &Context, address: IpAddr, out: &mut Effects) {
-        if cx.roster.is_address_full(address) {
+    fn validate_unverified_hosts(&mut self, cx: &GossipContext, address: IpAddr, out: &mut Effects) {
+        if cx.roster.is_address_at_host_limit(address) {
             let hosts_at_address = cx.roster.hosts_at(address);
             let unverified = hosts_at_address.filter(|id| !cx.roster.is_verified(*id));
             let addresses: Vec<SocketAddr> = unverified.filter_map(|id| cx.roster.socket_of(id)).collect();
@@ -135,7 +146,7 @@ impl AddressValidator {
         &mut self,
         now: Timestamp,
         address: SocketAddr,
-        metadata: Option<Stored<Box<HostMetadata>>>,
+        metadata: Option<StoredRecord<Box<HostMetadata>>>,
         out: &mut Effects,
     ) {
         let metadata = metadata.filter(|_| self.validations.len() < PENDING_METADATA_MAX);
@@ -148,23 +159,23 @@ impl AddressValidator {
             let next_step_at = now.after(HELLO_INTERVAL);
             self.validations.insert(
                 address,
-                Validation {
+                AddressValidation {
                     hellos_sent: 1,
                     next_step_at,
                     result: None,
                     needs_revalidation: false,
                     metadata,
                     report: None,
-                    vouchers: [None; 2],
+                    confirming_peers: [None; 2],
                 },
             );
-            self.wake_at(next_step_at);
+            self.schedule_tick_at(next_step_at);
             out.push(Effect::SendHello(address));
         }
     }
 
     /// Whether `address` recently responded in `session`.
-    pub fn has_responded_in(&self, address: SocketAddr, session: SessionId) -> bool {
+    pub fn has_responded_in_session(&self, address: SocketAddr, session: SessionId) -> bool {
         self.validations
             .get(&address)
             .is_some_and(|validation| validation.result == Some(ValidationResult::Responded(session)))
@@ -175,11 +186,11 @@ impl AddressValidator {
         let (ip, port) = (sender.address.ip().to_canonical(), sender.address.port());
         [port, port.saturating_sub(1)]
             .iter()
-            .any(|port| self.has_responded_in(SocketAddr::new(ip, *port), sender.session))
+            .any(|port| self.has_responded_in_session(SocketAddr::new(ip, *port), sender.session))
     }
 
     /// The unverified host at `address` to evict first.
-    pub fn eviction_candidate(cx: &Context, address: IpAddr) -> Option<NodeId> {
+    pub fn eviction_candidate(cx: &GossipContext, address: IpAddr) -> Option<NodeId> {
         let unverified = cx.roster.hosts_at(address).filter_map(|id| {
             let host = cx.roster.get(id).filter(|host| id != cx.local_id && !host.is_verified())?;
             Some((host.last_heard, host.session_first_seen(), id))
@@ -193,11 +204,11 @@ impl AddressValidator {
         let mut validations = self.validations.values_mut();
         let validation = validations
             .find(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id));
-        let is_newer = |stored: &Stored<Report>| stored.record.version < report.version;
+        let is_newer = |stored: &StoredRecord<Report>| stored.record.version < report.version;
         validation
             .map(|validation| {
                 if validation.report.as_ref().is_none_or(is_newer) {
-                    validation.report = Some(Stored { created_at, record: report.clone() });
+                    validation.report = Some(StoredRecord { created_at, record: report.clone() });
                 }
             })
             .is_some()
@@ -207,7 +218,7 @@ impl AddressValidator {
     /// forged, and ring neighbours echo it to the responder.
     pub fn handle_welcome(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         address: SocketAddr,
         session: SessionId,
         out: &mut Effects,
@@ -223,27 +234,32 @@ impl AddressValidator {
                 }
                 return None;
             }
-            return Some(ReleasedMetadata { address, metadata, report: validation.report.take(), vouchers: [None; 2] });
+            return Some(ReleasedMetadata {
+                address,
+                metadata,
+                report: validation.report.take(),
+                confirming_peers: [None; 2],
+            });
         }
         if self.validations.len() < VALIDATIONS_MAX {
-            let (metadata, report, vouchers) = (None, None, [None; 2]);
-            let validation = Validation {
+            let (metadata, report, confirming_peers) = (None, None, [None; 2]);
+            let validation = AddressValidation {
                 hellos_sent: 0,
                 next_step_at,
                 result,
                 needs_revalidation: false,
                 metadata,
                 report,
-                vouchers,
+                confirming_peers,
             };
             self.validations.insert(address, validation);
-            self.wake_at(next_step_at);
+            self.schedule_tick_at(next_step_at);
         }
         None
     }
 
     /// Retries and restarts validations. Returns the metadata records released by a timeout.
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) -> Vec<ReleasedMetadata> {
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) -> Vec<ReleasedMetadata> {
         let mut timed_out = Vec::new();
         if self.deadline.is_none_or(|deadline| deadline > cx.now) {
             return timed_out;
@@ -265,7 +281,7 @@ impl AddressValidator {
                     address: *address,
                     metadata,
                     report: validation.report.take(),
-                    vouchers: validation.vouchers,
+                    confirming_peers: validation.confirming_peers,
                 }));
             }
         }
@@ -274,15 +290,15 @@ impl AddressValidator {
         timed_out
     }
 
-    fn wake_at(&mut self, next_step_at: Timestamp) {
+    fn schedule_tick_at(&mut self, next_step_at: Timestamp) {
         self.deadline = Some(self.deadline.map_or(next_step_at, |deadline| deadline.min(next_step_at)));
     }
 }
 
-impl Validation {
-    fn add_voucher(&mut self, voucher: Option<IpAddr>) {
-        if !self.vouchers.contains(&voucher)
-            && let Some(empty_slot) = self.vouchers.iter_mut().find(|empty_slot| empty_slot.is_none())
+impl AddressValidation {
+    fn add_confirming_peer(&mut self, voucher: Option<IpAddr>) {
+        if !self.confirming_peers.contains(&voucher)
+            && let Some(empty_slot) = self.confirming_peers.iter_mut().find(|empty_slot| empty_slot.is_none())
         {
             *empty_slot = voucher;
         }
@@ -291,7 +307,7 @@ impl Validation {
 
 /// Returns the hosts at `address` whose metadata records match the session in a welcome.
 pub(crate) fn hosts_matching_welcome(
-    cx: &Context,
+    cx: &GossipContext,
     address: SocketAddr,
     session: SessionId,
     out: &mut Effects,
@@ -300,36 +316,36 @@ pub(crate) fn hosts_matching_welcome(
         cx.other_hosts_at(address, cx.local_id).partition(|id| cx.roster.session_of(*id) == Some(session));
     for id in others {
         // The stored metadata record is forged, or the host has restarted and will ignore it.
-        echo_metadata(cx, id, Destination::Stranger { address, session }, out);
+        echo_metadata_to_owner(cx, id, Destination::Stranger { address, session }, out);
     }
     matching
 }
 
-fn is_available(cx: &Context, id: NodeId) -> bool {
+fn is_available(cx: &GossipContext, id: NodeId) -> bool {
     cx.roster.get(id).is_some_and(|host| cx.state_of(id, host).is_available())
 }
 
 /// Echoes the stored metadata record to its owner, which supersedes it if it is forged.
-pub(crate) fn echo_metadata(cx: &Context, id: NodeId, destination: Destination, out: &mut Effects) {
+pub(crate) fn echo_metadata_to_owner(cx: &GossipContext, id: NodeId, destination: Destination, out: &mut Effects) {
     let metadata = cx.roster.metadata_of(cx.now, id);
     out.extend(metadata.map(|metadata| Effect::Send(destination, Message::Bundle { records: vec![metadata] })));
 }
 
 /// Echoes a metadata record received from a third party if we are its owner's ring neighbour.
-pub(crate) fn echo_metadata_if_neighbour(cx: &Context, id: NodeId, out: &mut Effects) {
+pub(crate) fn echo_metadata_if_neighbour(cx: &GossipContext, id: NodeId, out: &mut Effects) {
     if is_echo_neighbour(cx, id) {
-        echo_metadata(cx, id, Destination::Member(id), out);
+        echo_metadata_to_owner(cx, id, Destination::Member(id), out);
     }
 }
 
 /// Whether we are responsible for echoing metadata records to `id`.
-fn is_echo_neighbour(cx: &Context, id: NodeId) -> bool {
+fn is_echo_neighbour(cx: &GossipContext, id: NodeId) -> bool {
     let ring = &cx.live_set.ring;
     let (Ok(index), Ok(local_index)) = (ring.binary_search(&id), ring.binary_search(&cx.local_id)) else {
         return false;
     };
     let distance = index.abs_diff(local_index);
-    distance.min(ring.len() - distance) <= ECHO_NEIGHBOURS && !cx.is_joining
+    distance.min(ring.len() - distance) <= ECHOING_NEIGHBOURS_PER_SIDE && !cx.is_joining
 }
 
 #[cfg(test)]
@@ -346,20 +362,20 @@ mod tests {
     }
 
     #[test]
-    fn new_session_is_deferred_until_handshake() {
+    fn metadata_with_new_session_waits_for_handshake() {
         let fixture = Fixture::new(3);
         let (metadata, cx) = (restarted_metadata(&fixture, 1), fixture.context());
         let (address, mut validator, mut out) =
             (metadata.endpoint.socket(), AddressValidator::default(), Effects::new());
-        assert!(validator.defer_if_contested(&cx, fixture.now, &metadata, None, &mut out));
+        assert!(validator.defer_if_metadata_conflicts(&cx, fixture.now, &metadata, None, &mut out));
         assert_eq!((&out[..], validator.has_pending_metadata(metadata.id)), (&[Effect::SendHello(address)][..], true));
         // A duplicate causes no second hello.
-        assert!(validator.defer_if_contested(&cx, fixture.now, &metadata, None, &mut out));
+        assert!(validator.defer_if_metadata_conflicts(&cx, fixture.now, &metadata, None, &mut out));
         assert_eq!(out.len(), 1);
         let result = validator.handle_welcome(&cx, address, metadata.session, &mut out);
         assert_eq!(result.map(|released| *released.metadata.record), Some(metadata.clone()));
         assert!(
-            !validator.defer_if_contested(&cx, fixture.now, &metadata, None, &mut out)
+            !validator.defer_if_metadata_conflicts(&cx, fixture.now, &metadata, None, &mut out)
                 && !validator.has_pending_metadata(metadata.id)
         );
     }
@@ -371,7 +387,7 @@ mod tests {
         let owner_session = fixture.roster.session_of(metadata.id).unwrap();
         let (address, mut validator, mut out) =
             (metadata.endpoint.socket(), AddressValidator::default(), Effects::new());
-        validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out);
+        validator.defer_if_metadata_conflicts(&fixture.context(), fixture.now, &metadata, None, &mut out);
         assert_eq!(validator.handle_welcome(&fixture.context(), address, owner_session, &mut out), None);
         let echo = out.pop();
         assert!(
@@ -381,17 +397,17 @@ mod tests {
         for (millis, expected_hellos) in [(0, 1), (999, 1), (1, 2)] {
             fixture.advance_millis(millis);
             assert_eq!(validator.tick(&fixture.context(), &mut out), []);
-            assert!(validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out));
+            assert!(validator.defer_if_metadata_conflicts(&fixture.context(), fixture.now, &metadata, None, &mut out));
             assert_eq!(out.len(), expected_hellos, "{millis}");
         }
     }
 
     #[test]
-    fn metadata_is_released_after_three_unanswered_hellos() {
+    fn deferred_metadata_is_merged_after_three_failed_hellos() {
         let mut fixture = Fixture::new(3);
         let (start, metadata) = (fixture.now, restarted_metadata(&fixture, 1));
         let (mut validator, mut out) = (AddressValidator::default(), Effects::new());
-        validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out);
+        validator.defer_if_metadata_conflicts(&fixture.context(), fixture.now, &metadata, None, &mut out);
         let released_metadata = loop {
             fixture.now = validator.deadline().unwrap();
             if let Some(released) = validator.tick(&fixture.context(), &mut out).pop() {
@@ -400,21 +416,21 @@ mod tests {
         };
         assert_eq!((out.len(), fixture.now.since(start).as_millis()), (3, 450));
         assert_eq!((*released_metadata.record, released_metadata.created_at), (metadata.clone(), start));
-        assert!(!validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out));
+        assert!(!validator.defer_if_metadata_conflicts(&fixture.context(), fixture.now, &metadata, None, &mut out));
     }
 
     #[test]
-    fn same_session_update_needs_no_validation() {
+    fn metadata_update_in_same_session_needs_no_validation() {
         let fixture = Fixture::new(3);
         let session = fixture.roster.session_of(fixture.id(1)).unwrap();
         let metadata = HostMetadata { session, ..restarted_metadata(&fixture, 1) };
         let (mut validator, mut out) = (AddressValidator::default(), Effects::new());
-        assert!(!validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out));
+        assert!(!validator.defer_if_metadata_conflicts(&fixture.context(), fixture.now, &metadata, None, &mut out));
         assert_eq!(out, []);
     }
 
     #[test]
-    fn welcome_verifies_matching_session_and_echoes_mismatch() {
+    fn handshake_verifies_host_only_if_session_matches() {
         let fixture = Fixture::new(3);
         let (id, cx) = (fixture.id(1), fixture.context());
         let address = cx.roster.socket_of(id).unwrap();
@@ -427,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn three_neighbours_on_each_side_echo_metadata() {
+    fn six_nearest_neighbours_echo_metadata_to_its_owner() {
         let fixture = Fixture::new(9);
         let is_echoed = |host: &usize| {
             let mut out = Effects::new();

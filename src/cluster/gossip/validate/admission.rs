@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use crate::model::{HostMetadata, Record, Sender, Timestamp, is_advertisable};
 
-use crate::cluster::gossip::context::Context;
+use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::gossip::state::expiry::Expiry;
 
 /// The admission decision for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
+pub(crate) enum AdmissionDecision {
     /// Accept it.
     Granted,
     /// Drop it. A newer one may be accepted.
@@ -21,52 +21,52 @@ pub(crate) enum Admission {
 /// Checks a record. `alive_at` is the creation time of its host's youngest record in the datagram. `was_rejected` means
 /// that the host was recently rejected.
 pub(crate) fn check_admission(
-    cx: &Context,
-    alive_at: Timestamp,
+    cx: &GossipContext,
+    last_alive_time: Timestamp,
     sender: &Sender,
     record: &Record,
     was_rejected: bool,
-) -> Admission {
+) -> AdmissionDecision {
     let host = cx.roster.get(record.id());
     let expiry = cx.expiry_of(record.id());
     let is_live = host.is_some_and(|host| {
         host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.removal_age())
     });
-    let silence = cx.now.since(alive_at);
+    let silence = cx.now.since(last_alive_time);
     if record.version().incarnation > cx.clock.max_incarnation(cx.now) {
-        return Admission::Denied;
+        return AdmissionDecision::Denied;
     }
     let is_admitted = match record {
         Record::Card(metadata) => {
             if !has_usable_addresses(cx, metadata, sender) || !is_endpoint_allowed(cx, metadata) {
-                return Admission::RejectedUntil(cx.now.after(expiry.removal_age()));
+                return AdmissionDecision::RejectedUntil(cx.now.after(expiry.removal_age()));
             }
             // The host's interval may be longer than the known ones.
             let advertised_expiry = Expiry { interval: metadata.interval().max(expiry.interval) };
             let is_known_incarnation =
                 host.is_some_and(|host| metadata.version.incarnation <= host.version().incarnation);
-            is_live && is_known_incarnation || silence <= advertised_expiry.max_admission_age()
+            is_live && is_known_incarnation || silence <= advertised_expiry.max_age_of_new_host_record()
         }
         Record::Report(_) | Record::Unknown(_) => {
             let has_room = host.is_some() || cx.roster.len() < cx.settings.hosts_max;
-            has_room && !was_rejected && (is_live || silence <= expiry.max_admission_age())
+            has_room && !was_rejected && (is_live || silence <= expiry.max_age_of_new_host_record())
         }
         // Departures and suspicions of unknown hosts could be used to fill the table.
-        Record::Departure(_) => host.is_some() && silence <= expiry.tombstone_age(),
+        Record::Departure(_) => host.is_some() && silence <= expiry.tombstone_lifetime(),
         Record::Suspicion(_) => host.is_some() && silence <= expiry.removal_age(),
     };
-    if is_admitted { Admission::Granted } else { Admission::Denied }
+    if is_admitted { AdmissionDecision::Granted } else { AdmissionDecision::Denied }
 }
 
 /// Whether all addresses on a metadata record are usable. Loopback is allowed only if we and the sender are both on
 /// loopback.
-fn has_usable_addresses(cx: &Context, metadata: &HostMetadata, sender: &Sender) -> bool {
+fn has_usable_addresses(cx: &GossipContext, metadata: &HostMetadata, sender: &Sender) -> bool {
     let is_loopback_cluster = cx.endpoint.address.is_loopback() && sender.address.ip().to_canonical().is_loopback();
     let is_usable = |address: &IpAddr| is_advertisable(*address) || is_loopback_cluster && address.is_loopback();
     is_usable(&metadata.endpoint.address) && metadata.more_addresses.iter().all(is_usable)
 }
 
-fn is_endpoint_allowed(cx: &Context, metadata: &HostMetadata) -> bool {
+fn is_endpoint_allowed(cx: &GossipContext, metadata: &HostMetadata) -> bool {
     let address = metadata.endpoint.address;
     let stored =
         cx.roster.get(metadata.id).and_then(|host| host.metadata.as_ref()).map(|stored| stored.record.endpoint);
@@ -86,31 +86,34 @@ mod tests {
 
     const NEXT_VERSION: Version = Version { incarnation: 1, sequence: 9 };
 
-    fn admission(fixture: &Fixture, record: &Record, silence: Duration) -> Admission {
+    fn admission(fixture: &Fixture, record: &Record, silence: Duration) -> AdmissionDecision {
         let sender = Sender { address: endpoint(1).socket(), session: SessionId::from_entropy(9), member: None };
         check_admission(&fixture.context(), fixture.now.before(silence), &sender, record, false)
     }
 
     #[test]
-    fn new_host_needs_record_younger_than_three_intervals() {
+    fn new_host_is_admitted_only_with_recent_record() {
         let fixture = Fixture::new(3);
         let (metadata, report) =
             (metadata(77, NEXT_VERSION, Body::default()), report(77, NEXT_VERSION, 0, Body::default()));
         for record in [Record::Card(Box::new(metadata)), Record::Report(report)] {
-            assert_eq!(admission(&fixture, &record, Duration::from_secs(60)), Admission::Granted);
-            assert_eq!(admission(&fixture, &record, Duration::from_secs(61)), Admission::Denied);
+            assert_eq!(admission(&fixture, &record, Duration::from_secs(60)), AdmissionDecision::Granted);
+            assert_eq!(admission(&fixture, &record, Duration::from_secs(61)), AdmissionDecision::Denied);
         }
     }
 
     #[test]
-    fn rejects_local_address_and_unknown_host_departure() {
+    fn own_address_claim_and_unknown_departure_are_rejected() {
         let fixture = Fixture::new(3);
         let local_address_record =
             Record::Card(Box::new(metadata(fixture.host_number(0), NEXT_VERSION, Body::default())));
-        assert!(matches!(admission(&fixture, &local_address_record, Duration::ZERO), Admission::RejectedUntil(_)));
+        assert!(matches!(
+            admission(&fixture, &local_address_record, Duration::ZERO),
+            AdmissionDecision::RejectedUntil(_)
+        ));
         let departure =
             |id| Record::Departure(Departure { id, version: NEXT_VERSION, end: None, tail: Body::default() });
-        assert_eq!(admission(&fixture, &departure(endpoint(77).id()), Duration::ZERO), Admission::Denied);
-        assert_eq!(admission(&fixture, &departure(fixture.id(1)), Duration::ZERO), Admission::Granted);
+        assert_eq!(admission(&fixture, &departure(endpoint(77).id()), Duration::ZERO), AdmissionDecision::Denied);
+        assert_eq!(admission(&fixture, &departure(fixture.id(1)), Duration::ZERO), AdmissionDecision::Granted);
     }
 }

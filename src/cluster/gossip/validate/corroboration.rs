@@ -12,12 +12,12 @@ use crate::model::{Destination, KnownVersion, Message, NodeId, SeededRng, Sessio
 
 use super::address::AddressValidator;
 use crate::cluster::gossip::contacts;
-use crate::cluster::gossip::context::{Context, Effects};
+use crate::cluster::gossip::context::{Effects, GossipContext};
 use crate::cluster::gossip::state::groups;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// How long to wait for a second voucher before a handshake. This exceeds the relays' batching delay.
-const CORROBORATION_WAIT: Duration = Duration::from_secs(1);
+const SECOND_VOUCHER_WAIT: Duration = Duration::from_secs(1);
 
 /// Rate limit for handshakes with indirectly reported hosts. The burst is half the kernel's neighbour table and exceeds
 /// the contacts needed among 10,000 hosts. A host that contacts us directly is exempt, since it has already sent more
@@ -27,7 +27,7 @@ const HANDSHAKE_REFILL_INTERVAL: Duration = Duration::from_millis(15);
 
 /// With fewer unverified hosts than this, a joining host handshakes immediately. The last hosts to start are too little
 /// known to find a second voucher.
-const EAGER_HANDSHAKE_THRESHOLD: usize = 4;
+const IMMEDIATE_HANDSHAKE_HOST_LIMIT: usize = 4;
 
 /// Retry delay. At 30% loss one validation in eight fails.
 const HANDSHAKE_RETRY_DELAY: Duration = Duration::from_secs(3);
@@ -40,56 +40,56 @@ const DIGEST_COVERAGE_MARGIN: Duration = Duration::from_millis(10);
 
 /// Per minute, a member may vouch for an eighth of the live hosts, and at least eight. An honest relay needs less even
 /// if half the cluster returns at once, and a few colluders cannot fill the table. Further hosts need a handshake.
-const VOUCH_QUOTA_DIVISOR: usize = 8;
+const LIVE_HOSTS_PER_ALLOWED_VOUCH: usize = 8;
 const VOUCH_QUOTA_MIN: usize = 8;
 const VOUCH_QUOTA_PERIOD: Duration = Duration::from_secs(60);
 
 /// Maximum remembered digest comparisons.
-const COMPARISONS_MAX: usize = 256;
+const DIGEST_COMPARISONS_MAX: usize = 256;
 
 /// Hosts awaiting verification.
 #[derive(Clone, Debug)]
-pub(crate) struct Corroboration {
-    unverified: BTreeMap<NodeId, Probation>,
+pub(crate) struct HostVerifier {
+    unverified: BTreeMap<NodeId, VerificationTimers>,
     /// The same hosts, ordered by deadline.
     schedule: BTreeSet<(Timestamp, NodeId)>,
     rate_limit: TokenBucket,
     /// When the rate limit next allows a handshake.
-    ready_at: Timestamp,
+    next_handshake_time: Timestamp,
     /// For each peer session, the time up to which our digest covered the table.
-    comparisons: BTreeMap<SessionId, Timestamp>,
+    digest_comparisons: BTreeMap<SessionId, Timestamp>,
     /// For each member address, the start of its quota period and the remaining quota.
     vouch_quotas: BTreeMap<IpAddr, (Timestamp, usize)>,
 }
 
 /// Timers of one unverified host.
 #[derive(Clone, Copy, Debug)]
-struct Probation {
+struct VerificationTimers {
     next_step_at: Timestamp,
     expires_at: Timestamp,
     is_handshake_started: bool,
 }
 
-impl Corroboration {
+impl HostVerifier {
     pub fn new(now: Timestamp) -> Self {
         Self {
             unverified: BTreeMap::new(),
             schedule: BTreeSet::new(),
             rate_limit: TokenBucket::new(now, HANDSHAKE_BURST, HANDSHAKE_REFILL_INTERVAL),
-            ready_at: now,
-            comparisons: BTreeMap::new(),
+            next_handshake_time: now,
+            digest_comparisons: BTreeMap::new(),
             vouch_quotas: BTreeMap::new(),
         }
     }
 
     pub fn deadline(&self) -> Option<Timestamp> {
-        self.schedule.first().map(|(next_step_at, _)| *next_step_at.max(&self.ready_at))
+        self.schedule.first().map(|(next_step_at, _)| *next_step_at.max(&self.next_handshake_time))
     }
 
     /// Starts verifying a new host or session. `is_first_hand` means that the host contacted us directly.
     pub fn start_verification(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         validator: &mut AddressValidator,
         id: NodeId,
         is_first_hand: bool,
@@ -100,21 +100,21 @@ impl Corroboration {
         // Direct mode has no relays to vouch, and a joining host cannot wait.
         let is_handshake_pending =
             |other| self.unverified.get(&other).is_some_and(|probation| probation.is_handshake_started);
-        let is_urgent = (cx.is_joining || cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS)
-            && (self.unverified.len() < EAGER_HANDSHAKE_THRESHOLD
+        let is_urgent = (cx.is_joining || cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS)
+            && (self.unverified.len() < IMMEDIATE_HANDSHAKE_HOST_LIMIT
                 || contacts::should_handshake(cx, id, is_handshake_pending));
         let is_handshake_started = is_first_hand || is_urgent && self.rate_limit.try_take(cx.now);
         if is_handshake_started {
             start_handshake(cx, validator, id, out);
         }
-        let next_step_at = cx.now.after(if is_handshake_started { HANDSHAKE_RETRY_DELAY } else { CORROBORATION_WAIT });
-        self.insert(id, Probation { next_step_at, expires_at, is_handshake_started });
+        let next_step_at = cx.now.after(if is_handshake_started { HANDSHAKE_RETRY_DELAY } else { SECOND_VOUCHER_WAIT });
+        self.insert(id, VerificationTimers { next_step_at, expires_at, is_handshake_started });
     }
 
     /// Starts a handshake when an indirectly reported host contacts us.
     pub fn handle_direct_contact(
         &mut self,
-        cx: &Context,
+        cx: &GossipContext,
         validator: &mut AddressValidator,
         id: NodeId,
         out: &mut Effects,
@@ -124,7 +124,7 @@ impl Corroboration {
             self.remove_host(id);
             self.insert(
                 id,
-                Probation {
+                VerificationTimers {
                     next_step_at: cx.now.after(HANDSHAKE_RETRY_DELAY),
                     is_handshake_started: true,
                     ..probation
@@ -134,16 +134,17 @@ impl Corroboration {
     }
 
     /// Builds one request per group, asking a contact for the reports of hosts that lack a second voucher.
-    pub fn build_requests(&self, cx: &Context, rng: &mut SeededRng) -> Vec<(Destination, Message)> {
+    pub fn build_verification_requests(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<(Destination, Message)> {
         let waiting = self.unverified.iter().filter(|(_, probation)| !probation.is_handshake_started);
         let waiting: Vec<NodeId> = waiting.map(|(id, _)| *id).collect();
         let is_second_voucher = |contact: NodeId, id: NodeId| {
-            cx.roster.socket_of(contact).is_some_and(|address| cx.roster.is_new_voucher(id, address.ip()))
+            cx.roster.socket_of(contact).is_some_and(|address| cx.roster.is_new_confirming_peer(id, address.ip()))
         };
         let groups = waiting.chunk_by(|first, second| contacts::in_same_group(cx, *first, *second));
         let request = |group: &[NodeId]| {
             let random_id = *rng.choose(group)?;
-            let contact = contacts::pick_in_group(cx, rng, random_id, |contact| is_second_voucher(contact, random_id))?;
+            let contact =
+                contacts::pick_contact_in_group(cx, rng, random_id, |contact| is_second_voucher(contact, random_id))?;
             let known = group.iter().filter(|id| is_second_voucher(contact, **id));
             let known = known.map(|id| KnownVersion { id: *id, version: Version::default() }).collect();
             Some((Destination::Member(contact), Message::Look { known }))
@@ -152,7 +153,7 @@ impl Corroboration {
     }
 
     /// Starts handshakes with uncorroborated hosts. Returns the hosts that timed out.
-    pub fn tick(&mut self, cx: &Context, validator: &mut AddressValidator, out: &mut Effects) -> Vec<NodeId> {
+    pub fn tick(&mut self, cx: &GossipContext, validator: &mut AddressValidator, out: &mut Effects) -> Vec<NodeId> {
         let mut timed_out = Vec::new();
         while let Some((next_step_at, id)) =
             self.schedule.first().copied().filter(|(next_step_at, _)| *next_step_at <= cx.now)
@@ -167,20 +168,20 @@ impl Corroboration {
             } else if self.rate_limit.try_take(cx.now) {
                 start_handshake(cx, validator, id, out);
                 // Leave time to respond, however long the rate limit delayed the hello.
-                let expires_at = probation.expires_at.max(cx.now.after(CORROBORATION_WAIT));
+                let expires_at = probation.expires_at.max(cx.now.after(SECOND_VOUCHER_WAIT));
                 self.insert(
                     id,
-                    Probation {
+                    VerificationTimers {
                         next_step_at: expires_at.min(cx.now.after(HANDSHAKE_RETRY_DELAY)),
                         expires_at,
                         is_handshake_started: true,
                     },
                 );
             } else if probation.is_handshake_started {
-                self.insert(id, Probation { next_step_at: probation.expires_at, ..probation });
+                self.insert(id, VerificationTimers { next_step_at: probation.expires_at, ..probation });
             } else {
                 self.insert(id, probation);
-                self.ready_at = self.rate_limit.ready_at();
+                self.next_handshake_time = self.rate_limit.next_token_time();
                 break;
             }
         }
@@ -195,16 +196,16 @@ impl Corroboration {
     }
 
     /// Charges one host to the quota of `voucher`. There is no quota during the initial sync.
-    pub fn try_charge_voucher(&mut self, cx: &Context, voucher: IpAddr) -> bool {
+    pub fn try_consume_vouch_quota(&mut self, cx: &GossipContext, voucher: IpAddr) -> bool {
         let is_expired = |period_start: Timestamp| cx.now.since(period_start) >= VOUCH_QUOTA_PERIOD;
         if cx.is_joining {
             return true;
         }
-        if self.vouch_quotas.len() >= COMPARISONS_MAX {
+        if self.vouch_quotas.len() >= DIGEST_COMPARISONS_MAX {
             self.vouch_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
         }
         // The quota is fixed at the start of the period, so fake hosts cannot increase it.
-        let quota = (cx.live_set.live_ids.len() / VOUCH_QUOTA_DIVISOR).max(VOUCH_QUOTA_MIN);
+        let quota = (cx.live_set.live_ids.len() / LIVE_HOSTS_PER_ALLOWED_VOUCH).max(VOUCH_QUOTA_MIN);
         let (period_start, remaining) = self.vouch_quotas.entry(voucher).or_insert((cx.now, quota));
         if is_expired(*period_start) {
             (*period_start, *remaining) = (cx.now, quota);
@@ -225,16 +226,16 @@ impl Corroboration {
     }
 
     /// Records that our digest was sent to `session`.
-    pub fn record_comparison(&mut self, now: Timestamp, session: SessionId) {
-        if self.comparisons.len() >= COMPARISONS_MAX {
-            self.comparisons.clear();
+    pub fn record_digest_comparison(&mut self, now: Timestamp, session: SessionId) {
+        if self.digest_comparisons.len() >= DIGEST_COMPARISONS_MAX {
+            self.digest_comparisons.clear();
         }
-        self.comparisons.insert(session, now.before(DIGEST_COVERAGE_MARGIN));
+        self.digest_comparisons.insert(session, now.before(DIGEST_COVERAGE_MARGIN));
     }
 
     /// Ends the comparison with `session`, returning the time up to which our digest covered the table.
-    pub fn take_comparison(&mut self, session: SessionId) -> Option<Timestamp> {
-        self.comparisons.remove(&session)
+    pub fn take_digest_comparison(&mut self, session: SessionId) -> Option<Timestamp> {
+        self.digest_comparisons.remove(&session)
     }
 
     /// The hosts awaiting verification, sorted by id.
@@ -242,13 +243,13 @@ impl Corroboration {
         self.unverified.keys().copied()
     }
 
-    fn insert(&mut self, id: NodeId, probation: Probation) {
+    fn insert(&mut self, id: NodeId, probation: VerificationTimers) {
         self.unverified.insert(id, probation);
         self.schedule.insert((probation.next_step_at, id));
     }
 }
 
-fn start_handshake(cx: &Context, validator: &mut AddressValidator, id: NodeId, out: &mut Effects) {
+fn start_handshake(cx: &GossipContext, validator: &mut AddressValidator, id: NodeId, out: &mut Effects) {
     if let Some(address) = cx.roster.socket_of(id) {
         validator.validate(cx.now, address, None, out);
     }
@@ -274,35 +275,35 @@ mod tests {
         (fixture, id)
     }
 
-    fn corroboration(fixture: &Fixture) -> (Corroboration, AddressValidator, Effects) {
-        (Corroboration::new(fixture.now), AddressValidator::default(), Effects::new())
+    fn corroboration(fixture: &Fixture) -> (HostVerifier, AddressValidator, Effects) {
+        (HostVerifier::new(fixture.now), AddressValidator::default(), Effects::new())
     }
 
     #[test]
-    fn verification_needs_vouchers_at_two_other_addresses() {
+    fn host_is_verified_once_two_other_addresses_vouch() {
         let (mut fixture, id) = fixture();
         let host_address = fixture.roster.socket_of(id).unwrap().ip();
         let [first, second] = [1, 2].map(|host| fixture.roster.socket_of(fixture.id(host)).unwrap().ip());
         for (voucher, is_verified) in
             [(first, false), (first, false), (host_address, false), (second, true), (second, false)]
         {
-            assert_eq!(fixture.roster.vouch(id, voucher), is_verified, "{voucher}");
+            assert_eq!(fixture.roster.add_peer_confirmation(id, voucher), is_verified, "{voucher}");
         }
         assert!(fixture.roster.is_verified(id));
     }
 
     #[test]
-    fn handshake_is_delayed_except_in_direct_mode() {
+    fn verification_handshake_is_delayed_unless_in_direct_mode() {
         let (mut fixture, id) = fixture();
         let (mut corroboration, mut validator, mut out) = corroboration(&fixture);
         corroboration.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
-        assert_eq!((&out[..], corroboration.deadline().unwrap().since(fixture.now)), (&[][..], CORROBORATION_WAIT));
+        assert_eq!((&out[..], corroboration.deadline().unwrap().since(fixture.now)), (&[][..], SECOND_VOUCHER_WAIT));
         fixture.advance_millis(1_000);
         assert_eq!(corroboration.tick(&fixture.context(), &mut validator, &mut out), []);
         let hello = [Effect::SendHello(fixture.roster.socket_of(id).unwrap())];
         assert_eq!(out, hello);
 
-        fixture.live_set.prefix_bits = groups::DIRECT_MODE_BITS;
+        fixture.live_set.prefix_bits = groups::DIRECT_MODE_PREFIX_BITS;
         let (mut corroboration, mut validator, mut out) = self::corroboration(&fixture);
         corroboration.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
         assert_eq!(out, hello);
@@ -339,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn vouching_is_limited_per_member_per_minute() {
+    fn member_can_vouch_for_limited_hosts_per_minute() {
         for (host_count, quota) in [(5, 8), (64, 8), (200, 25)] {
             let mut fixture = Fixture::new(host_count);
             let mut corroboration = corroboration(&fixture).0;
@@ -347,10 +348,10 @@ mod tests {
             for (millis, expected) in [(0, quota), (59_999, 0), (1, quota)] {
                 fixture.advance_millis(millis);
                 let allowed_count =
-                    (0..1_000).filter(|_| corroboration.try_charge_voucher(&fixture.context(), first)).count();
+                    (0..1_000).filter(|_| corroboration.try_consume_vouch_quota(&fixture.context(), first)).count();
                 assert_eq!(allowed_count, expected, "{host_count} living, after {millis} ms more");
             }
-            assert!(corroboration.try_charge_voucher(&fixture.context(), second));
+            assert!(corroboration.try_consume_vouch_quota(&fixture.context(), second));
         }
     }
 }

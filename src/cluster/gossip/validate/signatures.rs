@@ -9,31 +9,31 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::cluster::auth::{CHAIN_LINKS, DisclosedLink, report_mac, verify_metadata, verify_suspicion};
+use crate::cluster::auth::{HASH_CHAIN_LENGTH, PublishedHashLink, report_mac, verify_metadata, verify_suspicion};
 use crate::model::{
     Departure, HashLink, HostMetadata, IdMap, NodeId, Record, Report, Sender, Suspicion, Timestamp, Version,
 };
 
-use crate::cluster::gossip::context::Context;
+use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// Ring successors whose suspicions are accepted. This is twice the number of watchers, because views of the ring
 /// differ.
-const ACCEPTED_ACCUSERS: usize = 6;
+const ACCUSING_SUCCESSORS_MAX: usize = 6;
 
 /// Maximum reports that an accuser may be behind, which prevents replay of old suspicions.
-const ACCUSER_LAG_MAX: u32 = 4;
+const ACCUSER_REPORTS_BEHIND_MAX: u32 = 4;
 
 /// Per-member limit on hash operations: a burst of about a sixth of a CPU second, needed to join a large cluster, then
 /// a sixtieth of a core. Unverified senders share one limit.
-const HASHES_BURST: u32 = 1 << 20;
+const HASH_RATE_LIMIT_BURST: u32 = 1 << 20;
 const HASHES_REFILL_INTERVAL: Duration = Duration::from_micros(10);
 
 /// The cost of a signature check, in hashes.
-const SIGNATURE_COST: u32 = 300;
+const SIGNATURE_CHECK_COST_HASHES: u32 = 300;
 
 /// Maximum number of rate-limited members.
-const MEMBERS_MAX: usize = 16_384;
+const RATE_LIMITED_MEMBERS_MAX: usize = 16_384;
 
 /// A copy of a suspicion that is this much younger cannot be explained by rounding.
 const AGE_ROUNDING_MAX: Duration = Duration::from_millis(500);
@@ -41,16 +41,16 @@ const AGE_ROUNDING_MAX: Duration = Duration::from_millis(500);
 /// Verifies records and tracks each peer's hash chain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecordVerifier {
-    chains: IdMap<ChainState>,
+    chains: IdMap<HashChainState>,
     /// Rate limits by verified sender address.
     rate_limits: BTreeMap<Option<IpAddr>, TokenBucket>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct ChainState {
+struct HashChainState {
     /// Identifies the chain.
     anchor: HashLink,
-    revealed_link: DisclosedLink,
+    revealed_link: PublishedHashLink,
     /// Address of the peer that delivered the latest link.
     delivered_by: IpAddr,
     /// Whether that peer was the owner.
@@ -59,13 +59,13 @@ struct ChainState {
 
 /// The peer that delivered a record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Source<'a> {
+pub(crate) struct RecordSource<'a> {
     pub sender: &'a Sender,
     /// Its verified address, if any.
     pub voucher: Option<IpAddr>,
 }
 
-impl Source<'_> {
+impl RecordSource<'_> {
     /// The verified address, or else the source address.
     pub fn address(&self) -> IpAddr {
         self.voucher.unwrap_or(self.sender.address.ip())
@@ -102,8 +102,8 @@ impl RecordVerifier {
     /// Authenticates a record created at `created_at`, and fills in a report's incarnation.
     pub fn verify(
         &mut self,
-        cx: &Context,
-        source: Source<'_>,
+        cx: &GossipContext,
+        source: RecordSource<'_>,
         created_at: Timestamp,
         record: &mut Record,
     ) -> Authenticity {
@@ -121,14 +121,16 @@ impl RecordVerifier {
     /// The decoder has already checked that the session matches the key.
     fn verify_metadata(
         &mut self,
-        cx: &Context,
-        source: Source<'_>,
+        cx: &GossipContext,
+        source: RecordSource<'_>,
         stored: Option<&HostMetadata>,
         metadata: &HostMetadata,
     ) -> Authenticity {
         let is_new = stored.is_none_or(|stored| stored.version <= metadata.version && stored != metadata);
         match &metadata.signed {
-            Some(_) if is_new && !self.try_charge(cx.now, source, SIGNATURE_COST) => Authenticity::Dropped,
+            Some(_) if is_new && !self.try_consume_hash_budget(cx.now, source, SIGNATURE_CHECK_COST_HASHES) => {
+                Authenticity::Dropped
+            }
             Some(signed) if is_new && !verify_metadata(metadata, signed) => Authenticity::Forged,
             Some(_) | None => GENUINE,
         }
@@ -136,15 +138,15 @@ impl RecordVerifier {
 
     fn verify_report(
         &mut self,
-        cx: &Context,
-        source: Source<'_>,
+        cx: &GossipContext,
+        source: RecordSource<'_>,
         created_at: Timestamp,
         metadata: Option<&HostMetadata>,
         report: &mut Report,
     ) -> Authenticity {
         let host = cx.roster.get(report.id);
         let has_inflated_age = |report: &Report| {
-            host.is_some_and(|host| host.has_inflated_age(created_at, report, cx.live_set.expiry(host)))
+            host.is_some_and(|host| host.is_report_implausibly_old(created_at, report, cx.live_set.expiry(host)))
         };
         let signed = metadata.and_then(|metadata| Some((metadata, metadata.signed.as_ref()?)));
         let ((metadata, signed), chain_link) = match (signed, &report.link) {
@@ -152,16 +154,16 @@ impl RecordVerifier {
             (None, None) => return if has_inflated_age(report) { Authenticity::Dropped } else { GENUINE },
             (Some(_), None) | (None, Some(_)) => return Authenticity::MetadataMismatch,
         };
-        let revealed_link = DisclosedLink { sequence: report.version.sequence, link: chain_link.link };
+        let revealed_link = PublishedHashLink { sequence: report.version.sequence, link: chain_link.link };
         let known_chain = self.chains.get(report.id).copied().filter(|chain| chain.anchor == signed.anchor);
-        let last_link = known_chain.map_or(DisclosedLink::from_anchor(signed), |chain| chain.revealed_link);
+        let last_link = known_chain.map_or(PublishedHashLink::from_anchor(signed), |chain| chain.revealed_link);
         let (older, newer) = if revealed_link.sequence > last_link.sequence {
             (last_link, revealed_link)
         } else {
             (revealed_link, last_link)
         };
         let Some(distance) = older.distance(newer.sequence.into()) else { return Authenticity::MetadataMismatch };
-        if !self.try_charge(cx.now, source, distance) {
+        if !self.try_consume_hash_budget(cx.now, source, distance) {
             return Authenticity::Dropped;
         }
         let Some(next_link) = older.verify(metadata.session, newer.sequence.into(), &newer.link) else {
@@ -174,7 +176,8 @@ impl RecordVerifier {
         }
         let stored = host.and_then(|host| host.report.as_ref()).map(|stored| &stored.record);
         let is_first_hand = source.sender.session == metadata.session;
-        let chain = ChainState { anchor: signed.anchor, revealed_link, delivered_by: source.address(), is_first_hand };
+        let chain =
+            HashChainState { anchor: signed.anchor, revealed_link, delivered_by: source.address(), is_first_hand };
         if revealed_link.sequence > last_link.sequence {
             let previous_report =
                 stored.filter(|stored| known_chain.is_some() && stored.version.sequence == last_link.sequence);
@@ -203,8 +206,8 @@ impl RecordVerifier {
     /// A departure must reveal the last link, which only the owner knows.
     fn verify_departure(
         &mut self,
-        cx: &Context,
-        source: Source<'_>,
+        cx: &GossipContext,
+        source: RecordSource<'_>,
         metadata: Option<&HostMetadata>,
         departure: &Departure,
     ) -> Authenticity {
@@ -216,13 +219,14 @@ impl RecordVerifier {
             return GENUINE;
         }
         // It must supersede every report of the chain, since the last link lets any peer forge them.
-        let sequence = u64::from(signed.base) + u64::from(CHAIN_LINKS);
+        let sequence = u64::from(signed.base) + u64::from(HASH_CHAIN_LENGTH);
         let Version { incarnation, sequence: claimed_sequence } = departure.version;
         let is_final_version = incarnation == metadata.version.incarnation && u64::from(claimed_sequence) == sequence;
         let Some(end) = departure.end.filter(|_| is_final_version) else { return Authenticity::Forged };
         let last_link = self.chains.get(departure.id).filter(|chain| chain.anchor == signed.anchor);
-        let last_link = last_link.map_or(DisclosedLink::from_anchor(signed), |chain| chain.revealed_link);
-        if !last_link.distance(sequence).is_some_and(|distance| self.try_charge(cx.now, source, distance)) {
+        let last_link = last_link.map_or(PublishedHashLink::from_anchor(signed), |chain| chain.revealed_link);
+        if !last_link.distance(sequence).is_some_and(|distance| self.try_consume_hash_budget(cx.now, source, distance))
+        {
             return Authenticity::Dropped;
         }
         if last_link.verify(metadata.session, sequence, &end).is_some() { GENUINE } else { Authenticity::Forged }
@@ -230,8 +234,8 @@ impl RecordVerifier {
 
     fn verify_suspicion(
         &mut self,
-        cx: &Context,
-        source: Source<'_>,
+        cx: &GossipContext,
+        source: RecordSource<'_>,
         created_at: Timestamp,
         suspicion: &Suspicion,
     ) -> Authenticity {
@@ -250,64 +254,68 @@ impl RecordVerifier {
         {
             return Authenticity::Dropped;
         }
-        if stored_copy.is_some() && !is_stale(cx, suspicion) {
+        if stored_copy.is_some() && !is_suspicion_stale(cx, suspicion) {
             return GENUINE;
         }
         match signing_info(suspicion.by) {
-            Some(_) if !self.try_charge(cx.now, source, SIGNATURE_COST) => Authenticity::Dropped,
+            Some(_) if !self.try_consume_hash_budget(cx.now, source, SIGNATURE_CHECK_COST_HASHES) => {
+                Authenticity::Dropped
+            }
             Some(accuser) if !verify_suspicion(suspicion, &accuser.key) => Authenticity::Forged,
-            Some(_) | None if is_stale(cx, suspicion) => Authenticity::Stale,
+            Some(_) | None if is_suspicion_stale(cx, suspicion) => Authenticity::Stale,
             // In a partial partition a non-neighbour can be a legitimate watcher.
             Some(_) if is_ring_successor(cx, suspicion.id, suspicion.by) => GENUINE,
             Some(_) | None => Authenticity::FromNonNeighbour,
         }
     }
 
-    fn try_charge(&mut self, now: Timestamp, source: Source<'_>, hashes: u32) -> bool {
-        if self.rate_limits.len() >= MEMBERS_MAX && !self.rate_limits.contains_key(&source.voucher) {
+    fn try_consume_hash_budget(&mut self, now: Timestamp, source: RecordSource<'_>, hashes: u32) -> bool {
+        if self.rate_limits.len() >= RATE_LIMITED_MEMBERS_MAX && !self.rate_limits.contains_key(&source.voucher) {
             self.rate_limits.retain(|_, rate_limit| !rate_limit.is_full(now));
-            if self.rate_limits.len() >= MEMBERS_MAX {
+            if self.rate_limits.len() >= RATE_LIMITED_MEMBERS_MAX {
                 return false;
             }
         }
-        let new_bucket = || TokenBucket::new(now, HASHES_BURST, HASHES_REFILL_INTERVAL);
+        let new_bucket = || TokenBucket::new(now, HASH_RATE_LIMIT_BURST, HASHES_REFILL_INTERVAL);
         self.rate_limits.entry(source.voucher).or_insert_with(new_bucket).try_take_many(now, hashes + 1)
     }
 }
 
 /// Whether all hosts accept a suspicion of `id` raised by `accuser`.
-pub(crate) fn is_accepted_by_all(cx: &Context, id: NodeId, accuser: NodeId) -> bool {
-    !is_signed(cx, id) || is_ring_successor(cx, id, accuser)
+pub(crate) fn is_accuser_accepted_by_all(cx: &GossipContext, id: NodeId, accuser: NodeId) -> bool {
+    !host_signs_records(cx, id) || is_ring_successor(cx, id, accuser)
 }
 
 /// Whether to reissue an active suspicion that late-arriving reports have made too stale for other hosts. A
 /// non-neighbour's suspicion is never promoted this way.
-pub(crate) fn should_renew(cx: &Context, id: NodeId) -> bool {
+pub(crate) fn should_reissue_suspicion(cx: &GossipContext, id: NodeId) -> bool {
     let is_from_neighbour = |stored: &Suspicion| {
-        [stored.by, cx.local_id].iter().all(|accuser| is_signed(cx, *accuser) && is_ring_successor(cx, id, *accuser))
+        [stored.by, cx.local_id]
+            .iter()
+            .all(|accuser| host_signs_records(cx, *accuser) && is_ring_successor(cx, id, *accuser))
     };
     cx.roster
         .active_suspicion(id)
-        .is_some_and(|stored| is_signed(cx, id) && is_stale(cx, stored) && is_from_neighbour(stored))
+        .is_some_and(|stored| host_signs_records(cx, id) && is_suspicion_stale(cx, stored) && is_from_neighbour(stored))
 }
 
-fn is_signed(cx: &Context, id: NodeId) -> bool {
+fn host_signs_records(cx: &GossipContext, id: NodeId) -> bool {
     cx.roster.get(id).and_then(|host| host.metadata.as_ref()).is_some_and(|stored| stored.record.signed.is_some())
 }
 
-/// Whether `accuser` is among the first [`ACCEPTED_ACCUSERS`] unsuspected successors of `id`.
-fn is_ring_successor(cx: &Context, id: NodeId, accuser: NodeId) -> bool {
+/// Whether `accuser` is among the first [`ACCUSING_SUCCESSORS_MAX`] unsuspected successors of `id`.
+fn is_ring_successor(cx: &GossipContext, id: NodeId, accuser: NodeId) -> bool {
     let live_ids = &cx.live_set.live_ids;
     let index = live_ids.partition_point(|other| *other <= id);
     let successors = live_ids[index..].iter().chain(&live_ids[..index]).copied().filter(|other| *other != id);
     let is_counted =
         |other: &NodeId| *other == accuser || cx.roster.get(*other).is_some_and(|host| !host.is_suspected());
-    successors.filter(is_counted).take(ACCEPTED_ACCUSERS).any(|other| other == accuser)
+    successors.filter(is_counted).take(ACCUSING_SUCCESSORS_MAX).any(|other| other == accuser)
 }
 
-fn is_stale(cx: &Context, suspicion: &Suspicion) -> bool {
+fn is_suspicion_stale(cx: &GossipContext, suspicion: &Suspicion) -> bool {
     let Some(stored) = cx.roster.get(suspicion.id).map(|host| host.version()) else { return false };
     let reports_behind = stored.sequence.saturating_sub(suspicion.version.sequence);
     stored.incarnation > suspicion.version.incarnation
-        || stored.incarnation == suspicion.version.incarnation && reports_behind > ACCUSER_LAG_MAX
+        || stored.incarnation == suspicion.version.incarnation && reports_behind > ACCUSER_REPORTS_BEHIND_MAX
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use crate::model::{SeededRng, Timestamp};
 
-use super::measure::Survey;
+use super::measure::HostTableSurvey;
 use super::network::{FRAMING_BYTES, HostTraffic, Network};
 use super::scenario::{Scenario, SimulatedLab};
 
 /// The size of a CBOR report with its age, and the encryption overhead of a datagram.
 pub const REPORT_BYTES: u64 = 26;
-pub const SEAL_BYTES: u64 = 36;
+pub const ENCRYPTION_OVERHEAD_BYTES: u64 = 36;
 pub const DATAGRAM_BYTES: u64 = 1_200;
 
 /// One host's part in a protocol. Hosts are numbers, and all know each other at the start.
@@ -25,9 +25,9 @@ pub(super) trait Protocol {
     type Message;
 
     /// Handles a timer: sends messages and returns the time of the next wake-up.
-    fn tick(&mut self, turn: &mut HostTurn<'_, Self::Message>) -> Timestamp;
+    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp;
 
-    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostTurn<'_, Self::Message>);
+    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostEventContext<'_, Self::Message>);
 
     /// When its load value for `subject` was sampled. `None` if it has none or considers that host dead.
     fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp>;
@@ -37,30 +37,30 @@ pub(super) trait Protocol {
 }
 
 /// The actions available to a host during an event.
-pub(super) struct HostTurn<'a, M> {
+pub(super) struct HostEventContext<'a, M> {
     pub now: Timestamp,
     pub rng: &'a mut SeededRng,
     /// The messages to send, with their recipients.
     pub outbox: Vec<(usize, M)>,
 }
 
-enum RivalEvent<M> {
+enum BaselineProtocolEvent<M> {
     Tick,
     Arrival(usize, M),
 }
 
 /// The host that the event is for.
-type HostEvent<M> = (usize, RivalEvent<M>);
+type HostEvent<M> = (usize, BaselineProtocolEvent<M>);
 
 /// Hosts that run one of these protocols, and the network between them.
-pub(super) struct RivalLab<P: Protocol> {
+pub(super) struct BaselineProtocolLab<P: Protocol> {
     now: Timestamp,
     rng: SeededRng,
     network: Network,
     hosts: Vec<P>,
     is_up: Vec<bool>,
     /// The messages queued for stalled hosts.
-    stalled_events: Vec<Option<Vec<RivalEvent<P::Message>>>>,
+    stalled_events: Vec<Option<Vec<BaselineProtocolEvent<P::Message>>>>,
     traffic: HostTraffic,
     /// Events in time order. Simultaneous ones are in scheduling order.
     queue: BTreeMap<(Timestamp, u64), HostEvent<P::Message>>,
@@ -69,12 +69,12 @@ pub(super) struct RivalLab<P: Protocol> {
     fingerprint: u64,
 }
 
-impl<P: Protocol> RivalLab<P> {
+impl<P: Protocol> BaselineProtocolLab<P> {
     /// `host` creates the initial state of one host.
     pub fn new(scenario: &Scenario, host: impl Fn(usize) -> P) -> Self {
         let mut network = Network::new();
         network.partitions = vec![0; scenario.hosts];
-        (network.loss, network.delay) = (scenario.loss, scenario.delay);
+        (network.loss_percent, network.delay) = (scenario.loss_percent, scenario.delay);
         let mut lab = Self {
             now: Timestamp::ZERO,
             rng: SeededRng::new(scenario.seed),
@@ -90,17 +90,17 @@ impl<P: Protocol> RivalLab<P> {
         };
         for host in 0..scenario.hosts {
             let time = lab.rng.duration_below(scenario.interval);
-            lab.schedule(Timestamp::ZERO.after(time), host, RivalEvent::Tick);
+            lab.schedule(Timestamp::ZERO.after(time), host, BaselineProtocolEvent::Tick);
         }
         lab
     }
 
-    fn schedule(&mut self, time: Timestamp, host: usize, event: RivalEvent<P::Message>) {
+    fn schedule(&mut self, time: Timestamp, host: usize, event: BaselineProtocolEvent<P::Message>) {
         self.sequence += 1;
         self.queue.insert((time, self.sequence), (host, event));
     }
 
-    fn handle_event(&mut self, host: usize, event: RivalEvent<P::Message>) {
+    fn handle_event(&mut self, host: usize, event: BaselineProtocolEvent<P::Message>) {
         if !self.is_up[host] {
             return;
         }
@@ -110,31 +110,31 @@ impl<P: Protocol> RivalLab<P> {
         self.fingerprint = (self.fingerprint ^ self.now.as_micros() as u64 ^ host as u64)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(29);
-        let mut turn = HostTurn { now: self.now, rng: &mut self.rng, outbox: Vec::new() };
+        let mut turn = HostEventContext { now: self.now, rng: &mut self.rng, outbox: Vec::new() };
         let next_tick = match event {
-            RivalEvent::Tick => Some(self.hosts[host].tick(&mut turn)),
-            RivalEvent::Arrival(from, message) => {
+            BaselineProtocolEvent::Tick => Some(self.hosts[host].tick(&mut turn)),
+            BaselineProtocolEvent::Arrival(from, message) => {
                 self.hosts[host].receive(from, message, &mut turn);
                 None
             }
         };
         let outbox = turn.outbox;
         if let Some(time) = next_tick {
-            self.schedule(time.max(self.now), host, RivalEvent::Tick);
+            self.schedule(time.max(self.now), host, BaselineProtocolEvent::Tick);
         }
         for (to, message) in outbox {
             let payload = P::payload_bytes(&message);
-            let datagrams = payload.div_ceil(DATAGRAM_BYTES - SEAL_BYTES).max(1);
+            let datagrams = payload.div_ceil(DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES).max(1);
             self.traffic.sent += datagrams;
-            self.traffic.sent_bytes += payload + datagrams * (SEAL_BYTES + FRAMING_BYTES);
+            self.traffic.sent_bytes += payload + datagrams * (ENCRYPTION_OVERHEAD_BYTES + FRAMING_BYTES);
             if let [Some(delay), _] = self.network.delivery_delays(&mut self.rng, host, to) {
-                self.schedule(self.now.after(delay), to, RivalEvent::Arrival(host, message));
+                self.schedule(self.now.after(delay), to, BaselineProtocolEvent::Arrival(host, message));
             }
         }
     }
 }
 
-impl<P: Protocol> SimulatedLab for RivalLab<P> {
+impl<P: Protocol> SimulatedLab for BaselineProtocolLab<P> {
     fn run(&mut self, duration: Duration) {
         let end = self.now.after(duration);
         while let Some(entry) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
@@ -149,7 +149,7 @@ impl<P: Protocol> SimulatedLab for RivalLab<P> {
         self.traffic
     }
 
-    fn sample_ages(&self, survey: &mut Survey, max_observers: usize) {
+    fn sample_ages(&self, survey: &mut HostTableSurvey, max_observers: usize) {
         let live_hosts: Vec<usize> = (0..self.hosts.len()).filter(|host| self.is_up[*host]).collect();
         for observer in live_hosts.iter().step_by((live_hosts.len() / max_observers.max(1)).max(1)) {
             for subject in live_hosts.iter().filter(|subject| *subject != observer) {
@@ -164,7 +164,8 @@ impl<P: Protocol> SimulatedLab for RivalLab<P> {
     fn crash(&mut self, host: usize) {
         self.is_up[host] = false;
         // Cancel its timers; a restart schedules new ones.
-        self.queue.retain(|_, (event_host, event)| *event_host != host || !matches!(event, RivalEvent::Tick));
+        self.queue
+            .retain(|_, (event_host, event)| *event_host != host || !matches!(event, BaselineProtocolEvent::Tick));
     }
 
     /// None of the papers defines a departure message.
@@ -174,7 +175,7 @@ impl<P: Protocol> SimulatedLab for RivalLab<P> {
 
     fn start(&mut self, host: usize) {
         self.is_up[host] = true;
-        self.schedule(self.now, host, RivalEvent::Tick);
+        self.schedule(self.now, host, BaselineProtocolEvent::Tick);
     }
 
     fn stop(&mut self, host: usize) {
@@ -187,7 +188,7 @@ impl<P: Protocol> SimulatedLab for RivalLab<P> {
         }
     }
 
-    fn count_available_pairs(&self, absent_hosts: &[usize]) -> u64 {
+    fn count_stale_available_rows(&self, absent_hosts: &[usize]) -> u64 {
         let live_hosts = (0..self.hosts.len()).filter(|host| self.is_up[*host]);
         live_hosts
             .map(|observer| {

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use super::{HostTurn, Protocol, REPORT_BYTES};
-use crate::cluster::sim::original::{PeerSelection, Table};
+use super::{HostEventContext, Protocol, REPORT_BYTES};
+use crate::cluster::sim::original::{PeerSelection, ReportTimeTable};
 use crate::model::Timestamp;
 
 /// How a host chooses the recipients of its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster::sim) enum PaperPeers {
+pub(in crate::cluster::sim) enum PaperModelPeerSelection {
     /// As the paper describes.
     AsPublished(PeerSelection),
     /// As version 1.1 behaves on many hosts: all send to the same three, which have waited longest. A host thus
@@ -19,19 +19,19 @@ pub(in crate::cluster::sim) enum PaperPeers {
 }
 
 /// One host.
-pub(in crate::cluster::sim) struct PaperHost {
+pub(in crate::cluster::sim) struct PaperModelHost {
     local_index: usize,
     interval: Duration,
-    peers: PaperPeers,
+    peers: PaperModelPeerSelection,
     hosts: usize,
-    table: Table,
+    table: ReportTimeTable,
 }
 
-impl PaperHost {
-    pub fn new(local_index: usize, hosts: usize, interval: Duration, peers: PaperPeers) -> Self {
-        let mut table = Table::new(hosts);
+impl PaperModelHost {
+    pub fn new(local_index: usize, hosts: usize, interval: Duration, peers: PaperModelPeerSelection) -> Self {
+        let mut table = ReportTimeTable::new(hosts);
         for id in 0..hosts {
-            table.learn(id, 0.0);
+            table.record_report(id, 0.0);
             // All hosts know each other from the start.
             table.mark_sent(id);
         }
@@ -44,17 +44,21 @@ impl PaperHost {
     }
 }
 
-impl Protocol for PaperHost {
+impl Protocol for PaperModelHost {
     /// The whole table.
     type Message = Vec<(usize, f32)>;
 
-    fn tick(&mut self, turn: &mut HostTurn<'_, Self::Message>) -> Timestamp {
+    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
         let round = self.round(turn.now);
-        self.table.learn(self.local_index, round);
+        self.table.record_report(self.local_index, round);
         self.table.remove_expired(round);
         let peers = match self.peers {
-            PaperPeers::AsPublished(selection) => self.table.pick_peers(self.local_index, selection, turn.rng),
-            PaperPeers::SameForAll => (0..3).map(|index| (3 * round as usize + index) % self.hosts).collect(),
+            PaperModelPeerSelection::AsPublished(selection) => {
+                self.table.pick_peers(self.local_index, selection, turn.rng)
+            }
+            PaperModelPeerSelection::SameForAll => {
+                (0..3).map(|index| (3 * round as usize + index) % self.hosts).collect()
+            }
         };
         for peer in peers.into_iter().filter(|peer| *peer != self.local_index) {
             turn.outbox.push((peer, self.table.entries().collect()));
@@ -63,13 +67,15 @@ impl Protocol for PaperHost {
         turn.now.after(self.interval)
     }
 
-    fn receive(&mut self, _: usize, message: Self::Message, _: &mut HostTurn<'_, Self::Message>) {
-        message.into_iter().for_each(|(id, created_at)| self.table.learn(id, created_at));
+    fn receive(&mut self, _: usize, message: Self::Message, _: &mut HostEventContext<'_, Self::Message>) {
+        message.into_iter().for_each(|(id, created_at)| self.table.record_report(id, created_at));
     }
 
     fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
-        let created_at =
-            self.table.created_at(subject).filter(|created_at| !Table::is_expired(*created_at, self.round(now)))?;
+        let created_at = self
+            .table
+            .created_at(subject)
+            .filter(|created_at| !ReportTimeTable::is_expired(*created_at, self.round(now)))?;
         Some(Timestamp::ZERO.after(self.interval.mul_f32(created_at.max(0.0))))
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{DATAGRAM_BYTES, HostTurn, Protocol, REPORT_BYTES, SEAL_BYTES};
+use super::{DATAGRAM_BYTES, ENCRYPTION_OVERHEAD_BYTES, HostEventContext, Protocol, REPORT_BYTES};
 use crate::model::Timestamp;
 
 /// The round length, as in Cassandra.
@@ -15,7 +15,7 @@ const ROUND_LENGTH: Duration = Duration::from_secs(1);
 const DIGEST_ENTRY_BYTES: u64 = 12;
 
 /// φ = 8 with exponential intervals corresponds to 8 ln 10 times the mean.
-const PHI_SILENCE_FACTOR: f64 = 18.42;
+const DEAD_AFTER_MEAN_INTERVALS: f64 = 18.42;
 
 /// The weight of a new interval in the mean.
 const SMOOTHING_WEIGHT: f64 = 0.02;
@@ -67,7 +67,7 @@ impl ScuttlebuttHost {
         let mut missing: Vec<(u64, usize)> =
             newer.map(|(id, (entry, peer_version))| (entry.version - peer_version, id)).collect();
         missing.sort_unstable_by_key(|(missing, id)| (std::cmp::Reverse(*missing), *id));
-        missing.truncate(((DATAGRAM_BYTES - SEAL_BYTES) / REPORT_BYTES) as usize);
+        missing.truncate(((DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES) / REPORT_BYTES) as usize);
         missing.into_iter().map(|(_, id)| (id, self.entries[id].version, self.entries[id].created_at)).collect()
     }
 
@@ -84,14 +84,15 @@ impl ScuttlebuttHost {
 
     fn is_dead(&self, now: Timestamp, id: usize) -> bool {
         let entry = &self.entries[id];
-        id != self.local_index && now.since(entry.updated_at).as_secs_f64() > PHI_SILENCE_FACTOR * entry.mean_interval
+        id != self.local_index
+            && now.since(entry.updated_at).as_secs_f64() > DEAD_AFTER_MEAN_INTERVALS * entry.mean_interval
     }
 }
 
 impl Protocol for ScuttlebuttHost {
     type Message = ScuttlebuttMessage;
 
-    fn tick(&mut self, turn: &mut HostTurn<'_, Self::Message>) -> Timestamp {
+    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
         let local_entry = &mut self.entries[self.local_index];
         local_entry.version += 1;
         if self.next_sample_at <= turn.now {
@@ -106,7 +107,7 @@ impl Protocol for ScuttlebuttHost {
         turn.now.after(ROUND_LENGTH)
     }
 
-    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostTurn<'_, Self::Message>) {
+    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostEventContext<'_, Self::Message>) {
         match message {
             ScuttlebuttMessage::Digest(peer_versions) => {
                 let reply = ScuttlebuttMessage::Deltas(self.deltas(&peer_versions), Some(self.versions()));

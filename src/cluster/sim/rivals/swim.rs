@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use super::{DATAGRAM_BYTES, HostTurn, Protocol, REPORT_BYTES, SEAL_BYTES};
+use super::{DATAGRAM_BYTES, ENCRYPTION_OVERHEAD_BYTES, HostEventContext, Protocol, REPORT_BYTES};
 use crate::model::Timestamp;
 
 /// The protocol period, the timeout of a direct ping, and the number of indirect probes that follow it.
-const PERIOD: Duration = Duration::from_secs(1);
+const PROTOCOL_PERIOD: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
 const INDIRECT_PROBES: usize = 3;
 
@@ -19,13 +19,13 @@ const RETRANSMIT_MULTIPLIER: u32 = 4;
 /// A suspicion lasts this many periods per power of ten, and up to six times as long until two others confirm it.
 const SUSPICION_MULTIPLIER: f64 = 4.0;
 const SUSPICION_MAX_MULTIPLIER: f64 = 6.0;
-const CONFIRMATIONS: u32 = 2;
+const SUSPICION_CONFIRMATIONS_MAX: u32 = 2;
 
 /// The maximum local health multiplier, which scales all of a host's timeouts.
-const HEALTH_MAX: u32 = 8;
+const HEALTH_MULTIPLIER_MAX: u32 = 8;
 
 /// Updates per datagram, after the ping or ack header.
-const UPDATES_MAX: usize = ((DATAGRAM_BYTES - SEAL_BYTES - 20) / REPORT_BYTES) as usize;
+const UPDATES_PER_DATAGRAM_MAX: usize = ((DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES - 20) / REPORT_BYTES) as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MemberState {
@@ -57,7 +57,7 @@ pub(in crate::cluster::sim) struct SwimUpdate {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster::sim) enum SwimKind {
+pub(in crate::cluster::sim) enum SwimMessageKind {
     Ping(u64),
     /// A request for an indirect probe.
     PingRequest(usize, u64),
@@ -118,8 +118,8 @@ impl SwimHost {
     /// The timeout of a suspicion with this many confirmations.
     fn suspicion_timeout(&self, confirmations: u32) -> Duration {
         let min_periods = SUSPICION_MULTIPLIER * approx_log10(self.entries.len()).max(1.0);
-        let share = [1.0, 0.369, 0.0][confirmations.min(CONFIRMATIONS) as usize];
-        PERIOD.mul_f64(min_periods + share * min_periods * (SUSPICION_MAX_MULTIPLIER - 1.0))
+        let share = [1.0, 0.369, 0.0][confirmations.min(SUSPICION_CONFIRMATIONS_MAX) as usize];
+        PROTOCOL_PERIOD.mul_f64(min_periods + share * min_periods * (SUSPICION_MAX_MULTIPLIER - 1.0))
     }
 
     /// The updates to send: dead and suspect hosts first, then loads in rotation.
@@ -127,7 +127,7 @@ impl SwimHost {
         let (count, mut updates) = (self.entries.len(), Vec::new());
         for is_urgent in [true, false] {
             for _ in 0..count {
-                if updates.len() >= UPDATES_MAX {
+                if updates.len() >= UPDATES_PER_DATAGRAM_MAX {
                     return updates;
                 }
                 self.cursor = (self.cursor + 1) % count;
@@ -142,7 +142,12 @@ impl SwimHost {
         updates
     }
 
-    fn send(&mut self, to: usize, kind: SwimKind, turn: &mut HostTurn<'_, (SwimKind, Vec<SwimUpdate>)>) {
+    fn send(
+        &mut self,
+        to: usize,
+        kind: SwimMessageKind,
+        turn: &mut HostEventContext<'_, (SwimMessageKind, Vec<SwimUpdate>)>,
+    ) {
         let mut updates = self.next_updates();
         // Lifeguard's buddy system: a suspect is told first that it is one.
         let entry = self.entries[to];
@@ -168,7 +173,7 @@ impl SwimHost {
             if update.state != MemberState::Alive && update.incarnation >= entry.incarnation {
                 entry.incarnation = update.incarnation + 1;
                 entry.retransmits = retransmits;
-                self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MAX);
+                self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MULTIPLIER_MAX);
             }
             return;
         }
@@ -180,7 +185,10 @@ impl SwimHost {
             (MemberState::Suspect { .. }, MemberState::Alive) => update.incarnation >= entry.incarnation,
             (MemberState::Suspect { .. }, MemberState::Suspect { since, confirmations }) if !is_newer => {
                 let new_accusers = (update.accusers & !entry.accusers).count_ones();
-                if confirmations < CONFIRMATIONS && update.incarnation == entry.incarnation && new_accusers > 0 {
+                if confirmations < SUSPICION_CONFIRMATIONS_MAX
+                    && update.incarnation == entry.incarnation
+                    && new_accusers > 0
+                {
                     entry.state = MemberState::Suspect { since, confirmations: confirmations + new_accusers };
                     (entry.accusers, entry.retransmits) = (entry.accusers | update.accusers, retransmits);
                 }
@@ -207,7 +215,10 @@ impl SwimHost {
     }
 
     /// The next host in a shuffled round, as in section 4.3 of the paper.
-    fn next_target(&mut self, turn: &mut HostTurn<'_, (SwimKind, Vec<SwimUpdate>)>) -> Option<usize> {
+    fn next_probe_target(
+        &mut self,
+        turn: &mut HostEventContext<'_, (SwimMessageKind, Vec<SwimUpdate>)>,
+    ) -> Option<usize> {
         if self.probe_order.is_empty() {
             let entries = &self.entries;
             self.probe_order = (0..entries.len())
@@ -229,16 +240,16 @@ fn approx_log10(hosts: usize) -> f64 {
 }
 
 impl Protocol for SwimHost {
-    type Message = (SwimKind, Vec<SwimUpdate>);
+    type Message = (SwimMessageKind, Vec<SwimUpdate>);
 
-    fn tick(&mut self, turn: &mut HostTurn<'_, Self::Message>) -> Timestamp {
+    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
         let (now, retransmits) = (turn.now, self.retransmit_limit());
         if self.next_sample_at <= now {
             self.next_sample_at = now.after(self.interval);
             let local_entry = &mut self.entries[self.local_index];
             (local_entry.created_at, local_entry.retransmits) = (now, retransmits);
         }
-        let (ping_timeout, period) = (self.scaled_timeout(PING_TIMEOUT), self.scaled_timeout(PERIOD));
+        let (ping_timeout, period) = (self.scaled_timeout(PING_TIMEOUT), self.scaled_timeout(PROTOCOL_PERIOD));
         if let Some((target, since, false)) = self.probe
             && now.since(since) >= ping_timeout
         {
@@ -248,13 +259,13 @@ impl Protocol for SwimHost {
                 .collect();
             for _ in 0..INDIRECT_PROBES.min(helpers.len()) {
                 if let Some(other) = turn.rng.choose(&helpers).copied() {
-                    self.send(other, SwimKind::PingRequest(target, self.sequence), turn);
+                    self.send(other, SwimMessageKind::PingRequest(target, self.sequence), turn);
                 }
             }
         }
         if self.next_period_at <= now {
             if let Some((target, ..)) = self.probe.take() {
-                self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MAX);
+                self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MULTIPLIER_MAX);
                 let incarnation = self.entries[target].incarnation;
                 let state = MemberState::Suspect { since: now, confirmations: 0 };
                 let accusers = 1 << (self.local_index % 64);
@@ -265,9 +276,9 @@ impl Protocol for SwimHost {
             }
             self.next_period_at = now.after(period);
             self.sequence += 1;
-            if let Some(target) = self.next_target(turn) {
+            if let Some(target) = self.next_probe_target(turn) {
                 self.probe = Some((target, now, false));
-                self.send(target, SwimKind::Ping(self.sequence), turn);
+                self.send(target, SwimMessageKind::Ping(self.sequence), turn);
             }
         }
         for id in 0..self.entries.len() {
@@ -285,22 +296,22 @@ impl Protocol for SwimHost {
         deadline.max(now.after(Duration::from_millis(1)))
     }
 
-    fn receive(&mut self, from: usize, (kind, updates): Self::Message, turn: &mut HostTurn<'_, Self::Message>) {
+    fn receive(&mut self, from: usize, (kind, updates): Self::Message, turn: &mut HostEventContext<'_, Self::Message>) {
         updates.into_iter().for_each(|update| self.apply_update(turn.now, update));
         match kind {
-            SwimKind::Ping(sequence) => self.send(from, SwimKind::Ack(sequence), turn),
-            SwimKind::PingRequest(target, sequence) => {
+            SwimMessageKind::Ping(sequence) => self.send(from, SwimMessageKind::Ack(sequence), turn),
+            SwimMessageKind::PingRequest(target, sequence) => {
                 // Sequence numbers of indirect pings are above those of direct ones.
                 let local_sequence = (1 << 40) + self.indirect_probes.len() as u64 + self.sequence;
                 self.indirect_probes.push((local_sequence, from, sequence));
-                self.send(target, SwimKind::Ping(local_sequence), turn);
+                self.send(target, SwimMessageKind::Ping(local_sequence), turn);
             }
-            SwimKind::Ack(sequence) => {
+            SwimMessageKind::Ack(sequence) => {
                 if let Some(index) =
                     self.indirect_probes.iter().position(|(local_sequence, ..)| *local_sequence == sequence)
                 {
                     let (_, requester, sequence) = self.indirect_probes.swap_remove(index);
-                    self.send(requester, SwimKind::Ack(sequence), turn);
+                    self.send(requester, SwimMessageKind::Ack(sequence), turn);
                 } else if sequence == self.sequence && self.probe.take().is_some() {
                     self.health_multiplier = self.health_multiplier.saturating_sub(1);
                 }

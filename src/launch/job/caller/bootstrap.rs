@@ -5,19 +5,19 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 
-use crate::launch::gpu_env::Devices;
-use crate::launch::job::ticket::Ticket;
+use crate::launch::gpu_env::SelectedGpus;
+use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
 
 /// What `peermon hold protocol` prints. A later build that adds a version prints both.
-pub(crate) const PROTOCOL: &str = "peermon-hold-1.";
+pub(crate) const HOLD_PROTOCOL_VERSION: &str = "peermon-hold-1.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const NOT_FOUND_MARKER: &str = "peermon-not-found";
 
 /// Runs `command` in the user's shell, or a login shell if it is empty, with the reservation held.
-pub(crate) fn session_command(ticket: &Ticket, devices: &Devices, command: &[OsString]) -> String {
+pub(crate) fn session_command(ticket: &ReservationTicket, devices: &SelectedGpus, command: &[OsString]) -> String {
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_script(
@@ -39,7 +39,7 @@ fn build_script(wrapper: &str, action: &str, fallback: &str, arguments: &[&[u8]]
     let local_executable = peermon_executable().unwrap_or_default();
     let owner = fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid());
     let attempt = format!(
-        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{PROTOCOL}*) exec {wrapper}"$peermon" hold {action};; esac"#
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{HOLD_PROTOCOL_VERSION}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
     let search = remote_shell::for_each_executable(r#"attempt "$@""#);
     let script = format!(

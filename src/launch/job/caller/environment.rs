@@ -11,36 +11,36 @@ use std::{env, fs, io};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::stat::{Mode, umask};
 
-use crate::launch::gpu_env::SELECTOR_VARS;
+use crate::launch::gpu_env::GPU_SELECTOR_VARS;
 use crate::launch::job::frames::ProcessSettings;
-use crate::os::process::background::JOB_VAR;
+use crate::os::process::background::JOB_ENV_VAR;
 
 // In these lists, a final `*` matches any ending.
 
 /// What every job gets.
-const MINIMAL: &str = "PATH VIRTUAL_ENV VIRTUAL_ENV_PROMPT CONDA_*";
+const MINIMAL_VARS: &str = "PATH VIRTUAL_ENV VIRTUAL_ENV_PROMPT CONDA_*";
 
 /// Where programs look for libraries and modules.
-const SEARCH_PATHS: &str = "LD_LIBRARY_PATH LIBRARY_PATH CPATH PKG_CONFIG_PATH PYTHONPATH PYTHONHOME PERL5LIB R_LIBS \
+const SEARCH_PATH_VARS: &str = "LD_LIBRARY_PATH LIBRARY_PATH CPATH PKG_CONFIG_PATH PYTHONPATH PYTHONHOME PERL5LIB R_LIBS \
     R_LIBS_USER JULIA_LOAD_PATH JULIA_DEPOT_PATH CLASSPATH NODE_PATH MATLABPATH MODULEPATH";
 
 /// Values that describe the caller's host, account or session.
-const SESSION: &str = "HOME USER LOGNAME SHELL MAIL PWD OLDPWD SHLVL _ HOST HOSTNAME HOSTTYPE MACHTYPE OSTYPE LINES \
+const LOGIN_SESSION_VARS: &str = "HOME USER LOGNAME SHELL MAIL PWD OLDPWD SHLVL _ HOST HOSTNAME HOSTTYPE MACHTYPE OSTYPE LINES \
     COLUMNS SSH_* SUDO_* KRB5CCNAME GPG_TTY GPG_AGENT_INFO DISPLAY WAYLAND_DISPLAY XAUTHORITY SESSION_MANAGER WINDOWID \
     DBUS_SESSION_BUS_ADDRESS XDG_RUNTIME_DIR XDG_SESSION_* XDG_SEAT* XDG_VTNR TMUX TMUX_PANE STY WINDOW VSCODE_* \
     INVOCATION_ID JOURNAL_STREAM NOTIFY_SOCKET PEERMON_SOCKET";
 
 /// Values that describe a job in which the caller itself runs.
-const ENCLOSING_JOB: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_RANK \
+const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_RANK \
     PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
     OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE";
 
 /// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
-const RENDEZVOUS: &str =
+const RENDEZVOUS_VARS: &str =
     "MASTER_ADDR MASTER_PORT PET_MASTER_* PET_NNODES PET_NODE_RANK PET_LOCAL_ADDR PET_NPROC_PER_NODE";
 
-/// Prefix of the variables into which [`hide_values`] moves values. With it they cannot affect peermon or ssh.
-const HIDDEN_PREFIX: &str = "PEERMON_JOB_ENV_";
+/// Prefix of the variables into which [`hide_values_from_argv`] moves values. With it they cannot affect peermon or ssh.
+const HIDDEN_VALUE_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
 
 /// The value of `--env`: `NAME` or `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Variable {
 
 /// If any `--env` has a value, executes this program again with the values moved into its environment, where `ps` does not
 /// show them to other users. The last `command_len` arguments are left alone.
-pub(crate) fn hide_values(variables: &[Variable], command_len: usize) -> io::Result<()> {
+pub(crate) fn hide_values_from_argv(variables: &[Variable], command_len: usize) -> io::Result<()> {
     let mut args: Vec<OsString> = env::args_os().collect();
     let mut hidden = Vec::new();
     for index in 1..args.len().saturating_sub(command_len) {
@@ -73,7 +73,7 @@ pub(crate) fn hide_values(variables: &[Variable], command_len: usize) -> io::Res
         let variable = text.and_then(|text| Variable::parse(text).ok()).filter(|variable| variables.contains(variable));
         if let Some(Variable { name, value: Some(value) }) = variable {
             args[index] = format!("{prefix}{name}").into();
-            hidden.push((format!("{HIDDEN_PREFIX}{name}"), value));
+            hidden.push((format!("{HIDDEN_VALUE_VAR_PREFIX}{name}"), value));
         }
     }
     if hidden.is_empty() {
@@ -84,7 +84,7 @@ pub(crate) fn hide_values(variables: &[Variable], command_len: usize) -> io::Res
 
 /// How much of the caller's context a job gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Inheritance {
+pub(crate) enum EnvInheritance {
     Minimal,
     /// Also the search paths of libraries and modules.
     SearchPaths,
@@ -104,16 +104,19 @@ impl CallerContext {
     /// Reads the context of this process, which must not have started threads or changed its limits yet. Fails with the name
     /// of a requested variable that is not set.
     pub fn capture(requested: &[Variable], has_ranks: bool) -> Result<Self, &str> {
-        let assigns_rendezvous = has_ranks || env::var_os(JOB_VAR).is_some();
+        let assigns_rendezvous = has_ranks || env::var_os(JOB_ENV_VAR).is_some();
         let is_portable = |name: &OsStr| {
-            let is_local = is_listed(SESSION, name) || SELECTOR_VARS.iter().any(|selector| name == *selector);
-            !(is_local || is_listed(ENCLOSING_JOB, name) || assigns_rendezvous && is_listed(RENDEZVOUS, name))
+            let is_local =
+                is_listed(LOGIN_SESSION_VARS, name) || GPU_SELECTOR_VARS.iter().any(|selector| name == *selector);
+            !(is_local || is_listed(ENCLOSING_JOB_VARS, name) || assigns_rendezvous && is_listed(RENDEZVOUS_VARS, name))
         };
         let inherited = env::vars_os().filter(|(name, _)| is_portable(name)).collect();
         let mut values = Vec::new();
         for Variable { name, value } in requested {
-            let value =
-                value.clone().or_else(|| env::var_os(format!("{HIDDEN_PREFIX}{name}"))).or_else(|| env::var_os(name));
+            let value = value
+                .clone()
+                .or_else(|| env::var_os(format!("{HIDDEN_VALUE_VAR_PREFIX}{name}")))
+                .or_else(|| env::var_os(name));
             values.push((name.into(), value.ok_or(name.as_str())?));
         }
         // The mask can be read only by changing it.
@@ -130,18 +133,18 @@ impl CallerContext {
     }
 
     /// The job's variables. A later entry overrides an earlier one.
-    pub fn variables(&self, inheritance: Inheritance) -> Vec<(OsString, OsString)> {
+    pub fn variables(&self, inheritance: EnvInheritance) -> Vec<(OsString, OsString)> {
         let inherited = self.inherited.iter().filter(|(name, _)| match inheritance {
-            Inheritance::Minimal => is_listed(MINIMAL, name),
-            Inheritance::SearchPaths => is_listed(MINIMAL, name) || is_listed(SEARCH_PATHS, name),
-            Inheritance::All => true,
+            EnvInheritance::Minimal => is_listed(MINIMAL_VARS, name),
+            EnvInheritance::SearchPaths => is_listed(MINIMAL_VARS, name) || is_listed(SEARCH_PATH_VARS, name),
+            EnvInheritance::All => true,
         });
         inherited.chain(&self.requested).cloned().collect()
     }
 
     /// Whether `--env` chooses the job's GPUs.
     pub fn selects_gpus(&self) -> bool {
-        self.requested.iter().any(|(name, _)| SELECTOR_VARS.iter().any(|selector| name == selector))
+        self.requested.iter().any(|(name, _)| GPU_SELECTOR_VARS.iter().any(|selector| name == selector))
     }
 }
 
@@ -153,13 +156,14 @@ fn is_listed(list: &str, name: &OsStr) -> bool {
 }
 
 /// Returns the job's directory. `$PWD` is preferred, because the resolved path of a shared directory can differ by host.
-pub(crate) fn directory(chdir: Option<&Path>) -> io::Result<PathBuf> {
+pub(crate) fn working_directory(chdir: Option<&Path>) -> io::Result<PathBuf> {
     if let Some(absolute) = chdir.filter(|path| path.is_absolute()) {
         return Ok(absolute.to_owned());
     }
     let identity = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
     let is_current = |path: &PathBuf| path.is_absolute() && identity(path) == identity(Path::new("."));
-    let mut directory = env::var_os("PWD").map(PathBuf::from).filter(is_current).map_or_else(env::current_dir, Ok)?;
-    directory.extend(chdir);
-    Ok(directory)
+    let mut working_directory =
+        env::var_os("PWD").map(PathBuf::from).filter(is_current).map_or_else(env::current_dir, Ok)?;
+    working_directory.extend(chdir);
+    Ok(working_directory)
 }

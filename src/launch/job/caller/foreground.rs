@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use super::liveness::{HostMonitor, Liveness};
 use super::plan::{JobPlan, PlacedJob};
 use super::ranks;
-use super::remote::{Notice, Outcome, RemoteJob};
+use super::remote::{JobNotice, JobOutcome, RemoteJob};
 use super::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailures};
 use super::signals::SignalRelay;
 use super::status::{JobStatus, describe_signal, io_failure, print_notice};
@@ -16,17 +16,17 @@ use super::streams::Streams;
 use super::terminal;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold;
+use crate::cli::render::fold::fold_host_names;
 use crate::launch::job::frames::{JobEnd, Role};
 use crate::launch::launcher::Launcher;
-use crate::launch::reserve::Reserver;
+use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::HostView;
 use crate::os::clock;
 
 /// Whether the job is one command or several ranks.
 #[derive(Clone, Copy)]
-pub(crate) enum Shape {
+pub(crate) enum SingleOrMultiRank {
     Single,
     Ranks { gpus_per_host: Option<usize> },
 }
@@ -34,9 +34,9 @@ pub(crate) enum Shape {
 /// Returns the job's status, or an error if peermon itself fails.
 pub(crate) fn run(
     plan: &JobPlan,
-    shape: Shape,
+    shape: SingleOrMultiRank,
     mut launcher: Launcher<'_>,
-    mut reserver: Reserver,
+    mut reserver: ReservationRequester,
     signals: &SignalRelay,
 ) -> Result<JobStatus, Failure> {
     let monitor = Arc::new(HostMonitor::new(launcher.query.clone()));
@@ -49,23 +49,25 @@ pub(crate) fn run(
             }
             result => result?,
         };
-        let names = fold(connections.iter().map(|connection| connection.host.name.as_str()));
+        let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
         signals.set_subject(Some(format!("the job on {names}")));
         let result = match shape {
-            Shape::Single => {
+            SingleOrMultiRank::Single => {
                 run_single(&plan.place(connections.remove(0), Role::Single), &monitor, signals, &plan.console)
             }
-            Shape::Ranks { gpus_per_host } => ranks::run(plan, connections, gpus_per_host, &monitor, signals),
+            SingleOrMultiRank::Ranks { gpus_per_host } => {
+                ranks::run(plan, connections, gpus_per_host, &monitor, signals)
+            }
         };
         signals.set_subject(None);
         let (host, outcome) =
-            result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.abandon(&mut reserver))?;
+            result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.cancel_reservations(&mut reserver))?;
         let start_failure = start_failures.classify(host.id, &outcome);
-        let has_run = matches!(outcome, Outcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)));
-        let is_failed_login = matches!(outcome, Outcome::NotConnected { .. } | Outcome::LoginTimedOut);
+        let has_run = matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)));
+        let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.
-            Outcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
+            JobOutcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
                 killed_status(plan, &host, signal, signals.received())
             }
             outcome => JobStatus::from_outcome(outcome, &host.name, &plan.spec),
@@ -85,12 +87,12 @@ pub(crate) fn run(
             }
             _ => {
                 if reserver.host_count() > 1 || !has_run || signals.received().is_some() {
-                    launcher.abandon(&mut reserver);
+                    launcher.cancel_reservations(&mut reserver);
                 }
                 return Ok(status);
             }
         }
-        launcher.return_grants(&mut reserver);
+        launcher.release_reservations(&mut reserver);
     }
 }
 
@@ -101,10 +103,10 @@ fn killed_status(plan: &JobPlan, host: &HostView, signal: i32, received: Option<
     if let Some(received) = received.filter(|_| signal == Signal::SIGKILL as i32) {
         message += &format!(", because it was still running {:?} after {received} (--grace)", plan.spec.grace);
     }
-    let is_announced = received.is_some_and(|received| received as i32 == signal);
+    let was_signal_announced = received.is_some_and(|received| received as i32 == signal);
     JobStatus {
         code: signal.saturating_add(128),
-        failure: (!is_announced).then(|| Failure::new(Exit::Failed, message, "")),
+        failure: (!was_signal_announced).then(|| Failure::new(Exit::Failed, message, "")),
     }
 }
 
@@ -113,7 +115,7 @@ fn run_single(
     monitor: &HostMonitor,
     signals: &SignalRelay,
     console: &Console,
-) -> io::Result<(HostView, Outcome)> {
+) -> io::Result<(HostView, JobOutcome)> {
     let job = placed.start(Streams::inherited())?;
     let handle = job.handle();
     signals.forward_to(move |signal| handle.stop(signal));
@@ -129,13 +131,13 @@ pub(super) fn wait(
     monitor: &HostMonitor,
     console: &Console,
     on_ready: impl Fn(Option<u16>),
-) -> Outcome {
+) -> JobOutcome {
     let (handle, chosen_at) = (job.handle(), clock::now());
     let (mut has_started, mut has_warned, mut was_raw) = (false, false, false);
     job.wait(|notice| match notice {
-        Notice::Ready(port) => on_ready(port),
-        Notice::Started => has_started = true,
-        Notice::Overdue => match monitor.check(host.id, chosen_at) {
+        JobNotice::Ready(port) => on_ready(port),
+        JobNotice::Started => has_started = true,
+        JobNotice::Overdue => match monitor.check(host.id, chosen_at) {
             Liveness::Up => has_warned = false,
             // The host may only be cut off, and then a running job survives.
             Liveness::Down if has_started && !std::mem::replace(&mut has_warned, true) => {
@@ -150,11 +152,11 @@ pub(super) fn wait(
             Liveness::Rebooted => handle.report_reboot(),
         },
         // Ctrl-C must work locally while the host cannot receive it.
-        Notice::Silent => {
+        JobNotice::Silent => {
             was_raw = terminal::restore();
             print_notice(&notice, &host.name, spec, console);
         }
-        Notice::Recovered if was_raw => {
+        JobNotice::Recovered if was_raw => {
             print_notice(&notice, &host.name, spec, console);
             terminal::enter_raw_mode();
         }

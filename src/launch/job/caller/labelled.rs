@@ -48,7 +48,7 @@ impl LabelledOutput {
     }
 
     /// The last lines of the error stream.
-    pub fn last_errors(&self) -> Vec<String> {
+    pub fn last_stderr_lines(&self) -> Vec<String> {
         self.errors.lines.try_lock().map(|mut lines| lines.tail()).unwrap_or_default()
     }
 }
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunking_does_not_change_lines() {
+    fn labelled_lines_do_not_depend_on_write_boundaries() {
         let text = b"one\n\ntwo\r\n10%\r20%\n\xff";
         for size in 1..=text.len() {
             let mut lines = LineBuffer { label: "a: ".to_owned(), ..LineBuffer::default() };
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_line_is_split() {
+    fn line_longer_than_the_limit_is_split() {
         let mut lines = LineBuffer::default();
         assert!(lines.push(&vec![b'x'; MAX_LINE_BYTES]).is_empty());
         assert_eq!(lines.push(b"x").len(), MAX_LINE_BYTES + 2);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::unistd::{Uid, User};
 
-use super::environment::{CallerContext, Inheritance};
+use super::environment::{CallerContext, EnvInheritance};
 use super::remote::{JobHandle, RemoteJob};
 use super::streams::Streams;
 use super::terminal;
@@ -15,10 +15,10 @@ use crate::cli::console::Console;
 use crate::client::DaemonSelector;
 use crate::config::export::Export;
 use crate::facts::Gpus;
-use crate::launch::gpu_env::Devices;
-use crate::launch::job::find_daemon::HostDaemon;
+use crate::launch::gpu_env::SelectedGpus;
+use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobSpec, Role};
-use crate::launch::job::ticket::Ticket;
+use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
 
@@ -31,7 +31,7 @@ pub(crate) struct JobPlan {
     pub daemon: DaemonSelector,
     pub gpus_by_uuid: bool,
     /// The values of `-L`. With several hosts, they apply to the first.
-    pub forwards: Vec<OsString>,
+    pub port_forwards: Vec<OsString>,
     /// Whether several logins run at once, so that their prompts would compete for the terminal.
     pub is_concurrent: bool,
     /// Whether the job's output goes to a terminal.
@@ -39,7 +39,7 @@ pub(crate) struct JobPlan {
     /// Whether to name the host when the command has started.
     pub announces_host: bool,
     /// Whether the user has been told that a job gets only the minimal environment.
-    pub has_explained_export: AtomicBool,
+    pub has_printed_export_notice: AtomicBool,
     pub console: Console,
 }
 
@@ -54,25 +54,26 @@ pub(crate) struct PlacedJob {
 
 impl JobPlan {
     pub fn place(&self, Connection { host, grant, ssh, is_name_trusted }: Connection, role: Role) -> PlacedJob {
-        let forwards = if matches!(role, Role::Rank { is_first: false, .. }) { &[] } else { &self.forwards[..] };
-        let transport = Transport::new(ssh, forwards, self.is_concurrent);
+        let port_forwards =
+            if matches!(role, Role::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
+        let transport = Transport::new(ssh, port_forwards, self.is_concurrent);
         let inheritance = self.inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
         let mut variables = self.context.variables(inheritance);
         if self.is_watched && self.spec.terminal.is_none() {
             // Python would buffer its output, because it sees a pipe.
             variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
         }
-        let ticket = grant.and_then(|grant| Ticket::new(host.id, grant, self.gpus_by_uuid, &self.daemon));
-        let devices = grant.and_then(|grant| Devices::new(&host, grant.devices, false));
+        let ticket = grant.and_then(|grant| ReservationTicket::new(host.id, grant, self.gpus_by_uuid, &self.daemon));
+        let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.devices, false));
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
-        let has_gpus = Gpus::all_slots(&host).is_some_and(|gpus| !gpus.list.is_empty());
+        let has_gpus = Gpus::from_host_with_all_slots(&host).is_some_and(|gpus| !gpus.list.is_empty());
         let hides_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
         let spec = JobSpec {
             variables,
             ticket,
             role,
-            process: (inheritance == Inheritance::All).then_some(self.context.process),
-            hide_reserved_gpus: hides_gpus.then(|| HostDaemon::new(host.id, &self.daemon)),
+            process: (inheritance == EnvInheritance::All).then_some(self.context.process),
+            hide_reserved_gpus: hides_gpus.then(|| DaemonLocator::new(host.id, &self.daemon)),
             ..self.spec.clone()
         };
         let announcement = self.announces_host.then(|| format!("running on {}{devices}", host.name));
@@ -80,25 +81,25 @@ impl JobPlan {
     }
 
     /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
-    fn inheritance(&self, host: &HostView, is_name_trusted: bool, user: Option<&str>, role: &Role) -> Inheritance {
+    fn inheritance(&self, host: &HostView, is_name_trusted: bool, user: Option<&str>, role: &Role) -> EnvInheritance {
         let is_own_account =
             |user: &&str| User::from_uid(Uid::current()).ok().flatten().is_some_and(|own| own.name == *user);
         let reason = match (self.export, user.filter(|user| !is_own_account(user))) {
-            (Export::All, _) => return Inheritance::All,
-            (Export::Minimal, _) => return Inheritance::Minimal,
+            (Export::All, _) => return EnvInheritance::All,
+            (Export::Minimal, _) => return EnvInheritance::Minimal,
             (Export::Auto, Some(user)) => format!("the login is to another account ({user})"),
             (Export::Auto, None) if !is_name_trusted => {
                 format!("the name {} does not resolve to that host and [ssh] names is not set", host.name)
             }
-            (Export::Auto, None) if matches!(role, Role::Worker { .. }) => return Inheritance::SearchPaths,
-            (Export::Auto, None) => return Inheritance::All,
+            (Export::Auto, None) if matches!(role, Role::Worker { .. }) => return EnvInheritance::SearchPaths,
+            (Export::Auto, None) => return EnvInheritance::All,
         };
-        if !self.has_explained_export.swap(true, Ordering::Relaxed) {
+        if !self.has_printed_export_notice.swap(true, Ordering::Relaxed) {
             self.console.info(format_args!(
                 "passing only a minimal environment, because {reason}; use --export all to pass everything"
             ));
         }
-        Inheritance::Minimal
+        EnvInheritance::Minimal
     }
 }
 

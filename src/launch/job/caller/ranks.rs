@@ -12,7 +12,7 @@ use super::foreground;
 use super::labelled::LabelledOutput;
 use super::liveness::HostMonitor;
 use super::plan::{JobPlan, PlacedJob};
-use super::remote::{JobHandle, Outcome};
+use super::remote::{JobHandle, JobOutcome};
 use super::signals::SignalRelay;
 use super::status::describe_signal;
 use super::streams::Streams;
@@ -24,7 +24,7 @@ use crate::model::HostView;
 
 enum Event {
     Ready(Option<u16>),
-    Finished(usize, Outcome),
+    Finished(usize, JobOutcome),
     Signal(Signal),
 }
 
@@ -35,7 +35,7 @@ pub(super) fn run(
     gpus: Option<usize>,
     monitor: &Arc<HostMonitor>,
     signals: &SignalRelay,
-) -> io::Result<(HostView, Outcome)> {
+) -> io::Result<(HostView, JobOutcome)> {
     let mut hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
     let ((sender, events), mut jobs) = (channel::unbounded(), Vec::new());
     let signal_sender = sender.clone();
@@ -62,12 +62,17 @@ fn start(
     let handle = job.handle();
     thread::spawn(move || {
         let outcome = foreground::wait(job, &placed, &monitor, &console, |port| drop(events.send(Event::Ready(port))));
-        let _ = events.send(Event::Finished(rank, output.finish().map_or_else(Outcome::StreamFailed, |()| outcome)));
+        let _ = events.send(Event::Finished(rank, output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome)));
     });
     Ok(handle)
 }
 
-fn coordinate(jobs: &[JobHandle], hosts: &[HostView], events: &Receiver<Event>, console: &Console) -> (usize, Outcome) {
+fn coordinate(
+    jobs: &[JobHandle],
+    hosts: &[HostView],
+    events: &Receiver<Event>,
+    console: &Console,
+) -> (usize, JobOutcome) {
     let stop_all = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
     let (mut not_ready, mut running) = (jobs.len(), jobs.len());
     let (mut port, mut first_failure, mut is_stopping) = (None, None, false);
@@ -83,10 +88,10 @@ fn coordinate(jobs: &[JobHandle], hosts: &[HostView], events: &Receiver<Event>, 
                 is_stopping = true;
                 stop_all(signal);
                 if not_ready > 0 {
-                    first_failure = Some((0, Outcome::Cancelled(signal)));
+                    first_failure = Some((0, JobOutcome::Cancelled(signal)));
                 }
             }
-            Event::Finished(_, Outcome::Ended(JobEnd::Exited(0))) => running -= 1,
+            Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running -= 1,
             Event::Finished(rank, outcome) => {
                 running -= 1;
                 if !std::mem::replace(&mut is_stopping, true) && jobs.len() > 1 {
@@ -95,8 +100,8 @@ fn coordinate(jobs: &[JobHandle], hosts: &[HostView], events: &Receiver<Event>, 
                         console.info(format_args!("rank {rank} on {} {description}; ending the job", hosts[rank].name))
                     };
                     match outcome {
-                        Outcome::Ended(JobEnd::Exited(code)) => report_failure(format!("exited with status {code}")),
-                        Outcome::Ended(JobEnd::Signalled(signal)) => {
+                        JobOutcome::Ended(JobEnd::Exited(code)) => report_failure(format!("exited with status {code}")),
+                        JobOutcome::Ended(JobEnd::Signalled(signal)) => {
                             report_failure(format!("was killed by {}", describe_signal(signal)))
                         }
                         _ => {}
@@ -106,5 +111,5 @@ fn coordinate(jobs: &[JobHandle], hosts: &[HostView], events: &Receiver<Event>, 
             }
         }
     }
-    first_failure.unwrap_or((0, Outcome::Ended(JobEnd::Exited(0))))
+    first_failure.unwrap_or((0, JobOutcome::Ended(JobEnd::Exited(0))))
 }

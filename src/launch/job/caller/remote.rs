@@ -12,7 +12,7 @@ use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::reader::Reader;
+use super::reader::ReportReader;
 use super::ssh_messages::SshMessages;
 use super::streams::{Streams, forward_input};
 use super::transport::Transport;
@@ -22,13 +22,13 @@ use crate::launch::job::frames::{
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::Timestamp;
 use crate::os::clock;
-use crate::scheduler::reservation::ledger::ARRIVAL_TIMEOUT;
+use crate::scheduler::reservation::ledger::HOLDER_ARRIVAL_TIMEOUT;
 
 /// The user is warned after this long without contact.
-pub(crate) const WARN_AFTER: Duration = Duration::from_secs(15);
+pub(crate) const SILENCE_WARNING_AFTER: Duration = Duration::from_secs(15);
 
 /// After this long without contact, gossip that the host is down is believed.
-const OVERDUE_AFTER: Duration = Duration::from_secs(3);
+const HEARTBEAT_OVERDUE_AFTER: Duration = Duration::from_secs(3);
 
 /// Time beyond `lost_after` for a worker's login. Other jobs may prompt for a password, and get much longer.
 const WORKER_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ const WORKER_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const SILENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time beyond the grace period for the host to confirm that a stopped job has ended.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+const STOP_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A stopped job is given up if its output has been blocked for this long. The host still ends it.
 const STALLED_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,9 +47,9 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What happens while the job runs.
 #[derive(Debug)]
-pub(crate) enum Notice {
+pub(crate) enum JobNotice {
     Warning(String),
-    /// The login has taken [`WARN_AFTER`].
+    /// The login has taken [`SILENCE_WARNING_AFTER`].
     SlowLogin,
     Silent,
     Recovered,
@@ -63,7 +63,7 @@ pub(crate) enum Notice {
 
 /// The result of [`RemoteJob::wait`].
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum JobOutcome {
     Ended(JobEnd),
     /// The host has no suitable peermon. Nothing was started.
     NoSupervisor,
@@ -96,13 +96,13 @@ pub(super) enum Event {
     Contact,
     /// The reader is writing output. A slow consumer can block it for any length of time.
     Writing,
-    Notice(Notice),
+    JobNotice(JobNotice),
     Send(ControlMessage),
     /// Ends the wait with this outcome, if the connection is silent too.
-    GiveUp(Outcome),
+    GiveUp(JobOutcome),
     StreamFailed(io::Error),
     Stop(Signal),
-    Finished(Outcome),
+    Finished(JobOutcome),
 }
 
 /// Controls a job from another thread.
@@ -132,12 +132,12 @@ impl JobHandle {
 
     /// Gives the job up, unless its connection shows that the host is alive.
     pub fn report_host_down(&self) {
-        let _ = self.0.send(Event::GiveUp(Outcome::HostDown));
+        let _ = self.0.send(Event::GiveUp(JobOutcome::HostDown));
     }
 
     /// Like [`JobHandle::report_host_down`], for a host that has rebooted since the job started.
     pub(super) fn report_reboot(&self) {
-        let _ = self.0.send(Event::GiveUp(Outcome::Rebooted));
+        let _ = self.0.send(Event::GiveUp(JobOutcome::Rebooted));
     }
 }
 
@@ -149,11 +149,11 @@ pub(crate) struct RemoteJob {
     events: Receiver<Event>,
     outbox: Sender<ControlMessage>,
     /// Taken when the supervisor has greeted. Until then, shell startup files could consume what is sent.
-    uplink: Option<(ChildStdin, Receiver<ControlMessage>)>,
+    unopened_control_channel: Option<(ChildStdin, Receiver<ControlMessage>)>,
     ssh_messages: SshMessages,
     could_prompt: bool,
     /// Whether the command is known not to have started, although the supervisor has greeted.
-    awaits_permission: bool,
+    awaits_start_permission: bool,
 }
 
 impl RemoteJob {
@@ -172,7 +172,7 @@ impl RemoteJob {
         let Streams { input, is_terminal, output, errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
         let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt);
-        let reader = Reader { events: sender.clone(), permit_sender, output, errors };
+        let reader = ReportReader { events: sender.clone(), input_credit_sender: permit_sender, output, errors };
         let handle = JobHandle(sender.clone());
         thread::spawn(move || reader.run(BufReader::new(stdout), |version| on_start(version, handle)));
         let (input_outbox, input_events) = (outbox.clone(), sender.clone());
@@ -183,12 +183,12 @@ impl RemoteJob {
         });
         Ok(Self {
             ssh,
-            awaits_permission: matches!(spec.role, Role::Rank { .. }),
+            awaits_start_permission: matches!(spec.role, Role::Rank { .. }),
             spec,
             sender,
             events,
             outbox,
-            uplink: Some((stdin, queued)),
+            unopened_control_channel: Some((stdin, queued)),
             ssh_messages,
             could_prompt: transport.may_prompt,
         })
@@ -199,16 +199,16 @@ impl RemoteJob {
     }
 
     /// Waits for the end of the job, then closes the connection.
-    pub fn wait(mut self, notify: impl FnMut(Notice)) -> Outcome {
+    pub fn wait(mut self, notify: impl FnMut(JobNotice)) -> JobOutcome {
         let outcome = self.monitor(notify);
         if !matches!(
             outcome,
             Some(
-                Outcome::Cancelled(_)
-                    | Outcome::LoginTimedOut
-                    | Outcome::TimedOut
-                    | Outcome::HostDown
-                    | Outcome::Rebooted
+                JobOutcome::Cancelled(_)
+                    | JobOutcome::LoginTimedOut
+                    | JobOutcome::TimedOut
+                    | JobOutcome::HostDown
+                    | JobOutcome::Rebooted
             )
         ) {
             self.ssh_messages.await_end(EXIT_TIMEOUT);
@@ -220,43 +220,46 @@ impl RemoteJob {
         let code = self.ssh.wait().ok().and_then(|status| status.code());
         let outcome = outcome.unwrap_or_else(|| {
             let error = LoginError::from_messages(&self.ssh_messages.text());
-            Outcome::NotConnected { code, error, could_prompt: self.could_prompt }
+            JobOutcome::NotConnected { code, error, could_prompt: self.could_prompt }
         });
         // A network error becomes part of peermon's own message, and a cancelled login's errors would mislead.
-        if !matches!(outcome, Outcome::Cancelled(_) | Outcome::NotConnected { error: LoginError::Network(_), .. }) {
-            self.ssh_messages.release();
+        if !matches!(outcome, JobOutcome::Cancelled(_) | JobOutcome::NotConnected { error: LoginError::Network(_), .. })
+        {
+            self.ssh_messages.print_held_messages();
         }
         outcome
     }
 
     /// Returns `None` if ssh has ended before the supervisor greeted.
-    fn monitor(&mut self, mut notify: impl FnMut(Notice)) -> Option<Outcome> {
+    fn monitor(&mut self, mut notify: impl FnMut(JobNotice)) -> Option<JobOutcome> {
         let (mut last_contact, mut is_writing, mut is_silent) = (clock::now(), false, false);
         let (mut stop, mut failure): (Option<(Signal, Timestamp)>, _) = (None, None);
         let outcome = loop {
             let (event, now) = (self.events.recv_timeout(SILENCE_POLL_INTERVAL), clock::now());
-            let is_overdue = !is_writing && now.since(last_contact) >= OVERDUE_AFTER;
+            let is_overdue = !is_writing && now.since(last_contact) >= HEARTBEAT_OVERDUE_AFTER;
             match event {
                 Ok(Event::LoginFailed) => return None,
                 Ok(Event::Greeted) => {
                     (last_contact, is_silent) = (now, false);
-                    self.open_uplink();
+                    self.open_control_channel();
                 }
-                Ok(Event::AwaitsPermission) => self.awaits_permission = true,
+                Ok(Event::AwaitsPermission) => self.awaits_start_permission = true,
                 Ok(Event::Contact) => (last_contact, is_writing) = (now, false),
                 Ok(Event::Writing) => (last_contact, is_writing) = (now, true),
-                Ok(Event::Notice(Notice::Ready(_))) if !matches!(self.spec.role, Role::Rank { .. }) => {
+                Ok(Event::JobNotice(JobNotice::Ready(_))) if !matches!(self.spec.role, Role::Rank { .. }) => {
                     self.send(ControlMessage::Start(0));
                 }
-                Ok(Event::Notice(notice)) => notify(notice),
+                Ok(Event::JobNotice(notice)) => notify(notice),
                 Ok(Event::Send(message)) => self.send(message),
                 Ok(Event::GiveUp(outcome)) if is_overdue => break outcome,
-                Err(_) if is_overdue => notify(Notice::Overdue),
+                Err(_) if is_overdue => notify(JobNotice::Overdue),
                 Ok(Event::StreamFailed(error)) if failure.is_none() => {
                     failure = Some(error);
                     self.handle().stop(Signal::SIGTERM);
                 }
-                Ok(Event::Stop(signal)) if self.uplink.is_some() => break Outcome::Cancelled(signal),
+                Ok(Event::Stop(signal)) if self.unopened_control_channel.is_some() => {
+                    break JobOutcome::Cancelled(signal);
+                }
                 Ok(Event::Stop(signal)) => {
                     self.send(ControlMessage::Stop(signal as i32));
                     stop.get_or_insert((signal, now));
@@ -265,55 +268,59 @@ impl RemoteJob {
                 Ok(Event::StreamFailed(_) | Event::GiveUp(_)) | Err(_) => {}
             }
             let silence = if is_writing { Duration::ZERO } else { now.since(last_contact) };
-            let is_logging_in = self.uplink.is_some();
+            let is_logging_in = self.unopened_control_channel.is_some();
             if let Some((signal, stopped_at)) = stop {
-                let is_unconfirmed = now.since(stopped_at) >= self.spec.grace + CONFIRM_TIMEOUT;
+                let is_unconfirmed = now.since(stopped_at) >= self.spec.grace + STOP_CONFIRM_TIMEOUT;
                 if is_writing && (is_unconfirmed || now.since(stopped_at.max(last_contact)) >= STALLED_OUTPUT_TIMEOUT) {
-                    break Outcome::Cancelled(signal);
+                    break JobOutcome::Cancelled(signal);
                 } else if is_unconfirmed {
-                    break if self.awaits_permission { Outcome::Cancelled(signal) } else { Outcome::TimedOut };
+                    break if self.awaits_start_permission {
+                        JobOutcome::Cancelled(signal)
+                    } else {
+                        JobOutcome::TimedOut
+                    };
                 }
             }
             if silence >= if is_logging_in { self.login_timeout() } else { self.spec.lost_after } {
-                break if is_logging_in { Outcome::LoginTimedOut } else { Outcome::TimedOut };
+                break if is_logging_in { JobOutcome::LoginTimedOut } else { JobOutcome::TimedOut };
             }
-            if is_silent != (silence >= WARN_AFTER) {
+            if is_silent != (silence >= SILENCE_WARNING_AFTER) {
                 is_silent = !is_silent;
                 notify(match (is_logging_in, is_silent) {
-                    (true, _) => Notice::SlowLogin,
-                    (false, true) => Notice::Silent,
-                    (false, false) => Notice::Recovered,
+                    (true, _) => JobNotice::SlowLogin,
+                    (false, true) => JobNotice::Silent,
+                    (false, false) => JobNotice::Recovered,
                 });
             }
         };
-        let cannot_have_started = self.awaits_permission || self.uplink.is_some();
+        let cannot_have_started = self.awaits_start_permission || self.unopened_control_channel.is_some();
         Some(match (failure, outcome) {
-            (Some(error), _) => Outcome::StreamFailed(error),
-            (None, Outcome::Disconnected | Outcome::TimedOut | Outcome::HostDown | Outcome::Rebooted)
+            (Some(error), _) => JobOutcome::StreamFailed(error),
+            (None, JobOutcome::Disconnected | JobOutcome::TimedOut | JobOutcome::HostDown | JobOutcome::Rebooted)
                 if cannot_have_started =>
             {
-                Outcome::Interrupted
+                JobOutcome::Interrupted
             }
             (None, outcome) => outcome,
         })
     }
 
     fn send(&mut self, message: ControlMessage) {
-        self.awaits_permission &= !matches!(message, ControlMessage::Start(_));
+        self.awaits_start_permission &= !matches!(message, ControlMessage::Start(_));
         let _ = self.outbox.send(message);
     }
 
     fn login_timeout(&self) -> Duration {
         let extra = match self.spec.role {
             Role::Worker { .. } => WORKER_LOGIN_TIMEOUT,
-            Role::Single | Role::Rank { .. } => ARRIVAL_TIMEOUT,
+            Role::Single | Role::Rank { .. } => HOLDER_ARRIVAL_TIMEOUT,
         };
         self.spec.lost_after + extra
     }
 
-    fn open_uplink(&mut self) {
-        let Some((mut ssh, queued)) = self.uplink.take() else { return };
-        self.ssh_messages.release();
+    fn open_control_channel(&mut self) {
+        let Some((mut ssh, queued)) = self.unopened_control_channel.take() else { return };
+        self.ssh_messages.print_held_messages();
         let spec = self.spec.clone();
         thread::spawn(move || -> io::Result<()> {
             frames::write(&mut ssh, &spec)?;

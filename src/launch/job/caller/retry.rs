@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::remote::Outcome;
+use super::remote::JobOutcome;
 use crate::launch::job::frames::JobEnd;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::login_error::LoginError;
@@ -12,7 +12,7 @@ use crate::model::NodeId;
 pub(crate) const MAX_FAILED_LOGINS: usize = 3;
 
 /// How often a host may close the connection without a reason before that counts as a refusal.
-const MAX_UNEXPLAINED_CLOSES: u32 = 2;
+const MAX_UNEXPLAINED_DISCONNECTS: u32 = 2;
 
 /// Why a job is known not to have started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,27 +30,27 @@ pub(crate) enum StartFailure {
 /// Classifies the outcomes of one command's jobs.
 #[derive(Default)]
 pub(crate) struct StartFailures {
-    unexplained_closes: BTreeMap<NodeId, u32>,
+    unexplained_disconnects: BTreeMap<NodeId, u32>,
 }
 
 impl StartFailures {
     /// Returns `None` if the outcome is final.
-    pub fn classify(&mut self, host: NodeId, outcome: &Outcome) -> Option<StartFailure> {
+    pub fn classify(&mut self, host: NodeId, outcome: &JobOutcome) -> Option<StartFailure> {
         match outcome {
-            Outcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => Some(match error {
+            JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => Some(match error {
                 LoginError::Network(_) => StartFailure::Temporary,
                 LoginError::Closed => {
-                    let count = self.unexplained_closes.entry(host).or_default();
+                    let count = self.unexplained_disconnects.entry(host).or_default();
                     *count += 1;
-                    if *count <= MAX_UNEXPLAINED_CLOSES { StartFailure::Temporary } else { StartFailure::Refused }
+                    if *count <= MAX_UNEXPLAINED_DISCONNECTS { StartFailure::Temporary } else { StartFailure::Refused }
                 }
                 _ => StartFailure::Refused,
             }),
-            Outcome::Interrupted | Outcome::Ended(JobEnd::NotReserved(_)) => Some(StartFailure::Temporary),
-            Outcome::LoginTimedOut => Some(StartFailure::Hung),
-            Outcome::NoSupervisor => Some(StartFailure::NoPeermon),
+            JobOutcome::Interrupted | JobOutcome::Ended(JobEnd::NotReserved(_)) => Some(StartFailure::Temporary),
+            JobOutcome::LoginTimedOut => Some(StartFailure::Hung),
+            JobOutcome::NoSupervisor => Some(StartFailure::NoPeermon),
             _ => {
-                self.unexplained_closes.remove(&host);
+                self.unexplained_disconnects.remove(&host);
                 None
             }
         }

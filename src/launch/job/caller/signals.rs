@@ -29,7 +29,7 @@ struct RelayState {
     subject: Option<String>,
     first_signal: Option<Signal>,
     /// Disconnects when the signal has been announced.
-    announced: Option<Receiver<()>>,
+    signal_message_printed: Option<Receiver<()>>,
 }
 
 impl SignalRelay {
@@ -67,8 +67,8 @@ impl SignalRelay {
     pub fn finish(&self, status: JobStatus, console: &Console) -> i32 {
         let (code, console) = (status.code, console.clone());
         let Some(signal) = self.received() else { return status.report(&console) };
-        self.await_announcement();
-        let _ = in_background(move || _ = status.report(&console)).recv_timeout(PRINT_TIMEOUT);
+        self.wait_for_signal_message();
+        let _ = run_in_background(move || _ = status.report(&console)).recv_timeout(PRINT_TIMEOUT);
         // A shell leaves a loop on Ctrl-C only if its child died of the signal.
         if signal == Signal::SIGINT && code == 128 + signal as i32 {
             let _ = emulate_default_handler(signal as i32);
@@ -82,7 +82,7 @@ impl SignalRelay {
             state.first_signal = Some(signal);
             if let Some(subject) = state.subject.clone() {
                 let console = console.clone();
-                state.announced = Some(in_background(move || {
+                state.signal_message_printed = Some(run_in_background(move || {
                     terminal::restore();
                     console.info(format_args!("received {signal}; stopping {subject}"));
                 }));
@@ -97,15 +97,15 @@ impl SignalRelay {
             && state.receiver.as_mut().is_some_and(|receiver| receiver(signal));
         drop(state);
         if !is_forwarded {
-            self.await_announcement();
+            self.wait_for_signal_message();
             terminal::restore();
             let _ = emulate_default_handler(signal as i32);
         }
     }
 
-    fn await_announcement(&self) {
-        let announced = self.state().announced.take();
-        let _ = announced.map(|announced| announced.recv_timeout(PRINT_TIMEOUT));
+    fn wait_for_signal_message(&self) {
+        let signal_message_printed = self.state().signal_message_printed.take();
+        let _ = signal_message_printed.map(|signal_message_printed| signal_message_printed.recv_timeout(PRINT_TIMEOUT));
     }
 
     fn state(&self) -> MutexGuard<'_, RelayState> {
@@ -120,7 +120,7 @@ pub(super) fn is_ignored(signal: Signal) -> bool {
 }
 
 /// Runs a task that can block. The channel disconnects when it is done.
-fn in_background(task: impl FnOnce() + Send + 'static) -> Receiver<()> {
+fn run_in_background(task: impl FnOnce() + Send + 'static) -> Receiver<()> {
     let (running, done) = channel::bounded(0);
     thread::spawn(move || {
         task();

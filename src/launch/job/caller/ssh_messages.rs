@@ -11,29 +11,29 @@ use super::streams::{SharedWriter, write_shared};
 use crate::launch::job::frames;
 
 /// Room for a long banner. Beyond it, nothing is held back or recorded.
-const RECORD_MAX: usize = 64 << 10;
+const CAPTURED_BYTES_MAX: usize = 64 << 10;
 
 /// What ssh prints when a shared connection is full and it opens its own, which is not an error.
-const HARMLESS: [&str; 2] = ["Session open refused by peer", "already exists, disabling multiplexing"];
+const HARMLESS_MESSAGES: [&str; 2] = ["Session open refused by peer", "already exists, disabling multiplexing"];
 
 /// ssh's error stream.
 pub(super) struct SshMessages {
-    record: Arc<Mutex<Record>>,
+    record: Arc<Mutex<CapturedStderr>>,
     errors: SharedWriter,
     /// Disconnects at the end of the stream.
     ended: Receiver<()>,
 }
 
-struct Record {
+struct CapturedStderr {
     text: Vec<u8>,
     /// Whether `text` has not been written yet.
     is_held_back: bool,
 }
 
 impl SshMessages {
-    /// Unless ssh may prompt, its messages are held back until [`SshMessages::release`].
+    /// Unless ssh may prompt, its messages are held back until [`SshMessages::print_held_messages`].
     pub fn relay(mut stderr: ChildStderr, errors: SharedWriter, may_prompt: bool) -> Self {
-        let record = Arc::new(Mutex::new(Record { text: Vec::new(), is_held_back: !may_prompt }));
+        let record = Arc::new(Mutex::new(CapturedStderr { text: Vec::new(), is_held_back: !may_prompt }));
         let (running, ended) = channel::bounded(0);
         let relay = Self { record: Arc::clone(&record), errors: Arc::clone(&errors), ended: ended.clone() };
         thread::spawn(move || {
@@ -46,7 +46,7 @@ impl SshMessages {
     }
 
     /// Writes what was held back, and from now on everything at once.
-    pub fn release(&self) {
+    pub fn print_held_messages(&self) {
         let mut record = self.record();
         if std::mem::take(&mut record.is_held_back) {
             let text = record.text.clone();
@@ -65,26 +65,26 @@ impl SshMessages {
 
     fn push(&self, bytes: &[u8]) {
         let mut record = self.record();
-        if record.text.len() < RECORD_MAX {
+        if record.text.len() < CAPTURED_BYTES_MAX {
             record.text.extend(bytes);
             if record.is_held_back {
                 return;
             }
         }
         drop(record);
-        self.release();
+        self.print_held_messages();
         self.write(bytes);
     }
 
     fn write(&self, bytes: &[u8]) {
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-            if !HARMLESS.iter().any(|text| String::from_utf8_lossy(line).contains(text)) {
+            if !HARMLESS_MESSAGES.iter().any(|text| String::from_utf8_lossy(line).contains(text)) {
                 let _ = write_shared(&self.errors, line);
             }
         }
     }
 
-    fn record(&self) -> MutexGuard<'_, Record> {
+    fn record(&self) -> MutexGuard<'_, CapturedStderr> {
         self.record.lock().expect("a panic ends the process")
     }
 }

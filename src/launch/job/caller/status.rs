@@ -5,7 +5,7 @@ use std::io;
 use nix::sys::signal::Signal;
 use signal_hook::consts::SIGPIPE;
 
-use super::remote::{Notice, Outcome, WARN_AFTER};
+use super::remote::{JobNotice, JobOutcome, SILENCE_WARNING_AFTER};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::frames::{JobEnd, JobSpec};
@@ -34,59 +34,63 @@ impl From<Failure> for JobStatus {
 }
 
 impl JobStatus {
-    pub fn from_outcome(outcome: Outcome, host: &HostName, spec: &JobSpec) -> Self {
+    pub fn from_outcome(outcome: JobOutcome, host: &HostName, spec: &JobSpec) -> Self {
         let fail = |exit, message: String, hint: &str| Self::from(Failure::new(exit, message, hint));
         let connection_lost =
             |message: String| Self { code: EXIT_SSH_FAILED, failure: Some(Failure::new(Exit::Network, message, "")) };
         let program = spec.command[0].to_string_lossy();
         match outcome {
-            Outcome::Ended(JobEnd::Exited(code)) => Self::from(code),
-            Outcome::Ended(JobEnd::Signalled(signal)) => Self::from(signal.saturating_add(128)),
-            Outcome::Cancelled(signal) => Self::from(128 + signal as i32),
-            Outcome::Ended(JobEnd::NoDirectory(reason)) => {
+            JobOutcome::Ended(JobEnd::Exited(code)) => Self::from(code),
+            JobOutcome::Ended(JobEnd::Signalled(signal)) => Self::from(signal.saturating_add(128)),
+            JobOutcome::Cancelled(signal) => Self::from(128 + signal as i32),
+            JobOutcome::Ended(JobEnd::NoDirectory(reason)) => {
                 let message = format!("cannot change to directory {} on {host}: {reason}", spec.directory.display());
                 fail(Exit::Failed, message, "run from a shared directory, or use --chdir DIR")
             }
-            Outcome::Ended(JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason)) => {
+            JobOutcome::Ended(JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason)) => {
                 fail(Exit::Failed, format!("{host}: {reason}"), "")
             }
-            Outcome::Ended(JobEnd::Declined(reason)) => {
+            JobOutcome::Ended(JobEnd::Declined(reason)) => {
                 fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
             }
-            Outcome::Ended(JobEnd::NotFound) => {
+            JobOutcome::Ended(JobEnd::NotFound) => {
                 let hint = if program.contains([' ', '=']) { "for shell syntax, use: sh -c '...'" } else { "" };
                 fail(Exit::SshNotFound, format!("{program}: command not found on {host}"), hint)
             }
-            Outcome::Ended(JobEnd::NotExecutable(reason)) => {
+            JobOutcome::Ended(JobEnd::NotExecutable(reason)) => {
                 fail(Exit::SshNotExecutable, format!("cannot execute {program} on {host}: {reason}"), "")
             }
-            Outcome::NoSupervisor => {
+            JobOutcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
                 fail(Exit::Failed, format!("found no current peermon on {host}"), hint)
             }
-            Outcome::NotConnected { code: Some(EXIT_SSH_FAILED) | None, error, could_prompt } => {
+            JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED) | None, error, could_prompt } => {
                 let detail =
                     if let LoginError::Network(message) = &error { format!(" ({message})") } else { String::new() };
                 let hint = error.hint(host.as_str(), could_prompt);
                 let failure = Failure::new(Exit::Network, format_args!("ssh to {host} failed{detail}"), hint);
                 Self { code: EXIT_SSH_FAILED, failure: Some(failure) }
             }
-            Outcome::Interrupted => connection_lost(format!("the connection to {host} broke before the job started")),
-            Outcome::LoginTimedOut => connection_lost(format!("the login to {host} timed out")),
-            Outcome::NotConnected { code: Some(code), .. } => {
+            JobOutcome::Interrupted => {
+                connection_lost(format!("the connection to {host} broke before the job started"))
+            }
+            JobOutcome::LoginTimedOut => connection_lost(format!("the login to {host} timed out")),
+            JobOutcome::NotConnected { code: Some(code), .. } => {
                 let message = format!("ssh exited with status {code} before the job started on {host}");
                 fail(Exit::Failed, message, &format!("check that 'ssh {host} peermon --version' works"))
             }
-            Outcome::StreamFailed(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+            JobOutcome::StreamFailed(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                 let message = format!("stopped the job on {host}, because its output was closed");
                 Self { code: 128 + SIGPIPE, failure: Some(Failure::new(Exit::Failed, message, "")) }
             }
-            Outcome::StreamFailed(error) => {
+            JobOutcome::StreamFailed(error) => {
                 io_failure(&format!("relay the input or output of the job on {host}"))(error).into()
             }
-            Outcome::Disconnected => connection_lost(format!("the connection to {host} closed before the job ended")),
-            Outcome::Rebooted => connection_lost(format!("{host} has rebooted, which ended the job")),
-            Outcome::TimedOut | Outcome::HostDown => {
+            JobOutcome::Disconnected => {
+                connection_lost(format!("the connection to {host} closed before the job ended"))
+            }
+            JobOutcome::Rebooted => connection_lost(format!("{host} has rebooted, which ended the job")),
+            JobOutcome::TimedOut | JobOutcome::HostDown => {
                 connection_lost(format!("lost contact with {host}; if it is still up, it will end the job"))
             }
         }
@@ -109,15 +113,17 @@ pub(crate) fn io_failure(action: &str) -> impl Fn(io::Error) -> Failure {
 }
 
 /// Prints warnings and changes in the state of the connection.
-pub(crate) fn print_notice(notice: &Notice, host: &HostName, spec: &JobSpec, console: &Console) {
+pub(crate) fn print_notice(notice: &JobNotice, host: &HostName, spec: &JobSpec, console: &Console) {
     match notice {
-        Notice::Warning(text) => console.warn(format_args!("{host}: {text}")),
-        Notice::SlowLogin => console.warn(format_args!("still logging in to {host} after {WARN_AFTER:?}")),
-        Notice::Silent => console.warn(format_args!(
-            "no contact with {host} for {WARN_AFTER:?}; the job will be ended after {:?}",
+        JobNotice::Warning(text) => console.warn(format_args!("{host}: {text}")),
+        JobNotice::SlowLogin => {
+            console.warn(format_args!("still logging in to {host} after {SILENCE_WARNING_AFTER:?}"))
+        }
+        JobNotice::Silent => console.warn(format_args!(
+            "no contact with {host} for {SILENCE_WARNING_AFTER:?}; the job will be ended after {:?}",
             spec.lost_after
         )),
-        Notice::Recovered => console.info(format_args!("contact with {host} restored")),
-        Notice::Overdue | Notice::Ready(_) | Notice::Started | Notice::Leaving(_) => {}
+        JobNotice::Recovered => console.info(format_args!("contact with {host} restored")),
+        JobNotice::Overdue | JobNotice::Ready(_) | JobNotice::Started | JobNotice::Leaving(_) => {}
     }
 }

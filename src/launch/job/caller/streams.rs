@@ -67,12 +67,12 @@ fn retry_until_ready<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Res
 pub(super) fn forward_input(
     mut input: impl Read,
     is_terminal: bool,
-    permits: &Receiver<()>,
+    input_credits: &Receiver<()>,
     outbox: &Sender<ControlMessage>,
 ) -> io::Result<()> {
     // With TTIN blocked, a background read fails instead of stopping the process and its heartbeats.
     SigSet::from(Signal::SIGTTIN).thread_block()?;
-    for () in permits {
+    for () in input_credits {
         let chunk = loop {
             match retry_until_ready(|| frames::read_chunk(&mut input)) {
                 Err(_) if is_terminal => thread::sleep(HEARTBEAT_INTERVAL),

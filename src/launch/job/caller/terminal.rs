@@ -13,7 +13,7 @@ use crate::launch::job::frames::{TerminalSpec, WindowSize};
 static SAVED_MODES: Mutex<Option<Termios>> = Mutex::new(None);
 
 /// Describes the terminal on standard input, if there is one.
-pub(crate) fn describe(is_shell: bool) -> Option<TerminalSpec> {
+pub(crate) fn local_terminal_spec(is_shell: bool) -> Option<TerminalSpec> {
     let modes = termios::tcgetattr(io::stdin()).ok()?;
     let (erase, is_utf8) =
         (modes.special_codes[SpecialCodeIndex::VERASE], modes.input_modes.contains(InputModes::IUTF8));

@@ -30,7 +30,7 @@ impl Transport {
         if config.is_foreground_master {
             ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
         }
-        let may_prompt = !is_concurrent && can_user_answer();
+        let may_prompt = !is_concurrent && can_prompt_user();
         let has_forwards = !forwards.is_empty() || has_forward_option(&ssh);
         // These come after the user's -o options, and so override only the configuration files.
         let overrides = [
@@ -74,7 +74,7 @@ impl Transport {
 }
 
 /// Whether a prompt would reach the user. In a background process group, as under GNU parallel, it would stop ssh.
-fn can_user_answer() -> bool {
+fn can_prompt_user() -> bool {
     let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
     if env::var_os("SSH_ASKPASS_REQUIRE").is_some_and(|value| value == "force") {
         return true;

@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 use serde_bytes::ByteBuf;
 
 use crate::launch::job::frames::{
-    self, ControlMessage, HEARTBEAT_INTERVAL, INPUT_WINDOW, JobEnd, Report, WindowSize, WithdrawalReason,
+    self, ControlMessage, HEARTBEAT_INTERVAL, INPUT_WINDOW_CHUNKS, JobEnd, Report, WindowSize, WithdrawalReason,
 };
 
 /// The number of threads that are waiting for the caller to accept output.
@@ -70,7 +70,7 @@ pub(super) fn is_output_blocked() -> bool {
 
 /// Passes the caller's input to the job. A chunk of `None` ends it.
 pub(super) fn write_input(mut stdin: File, chunks: &Receiver<Option<ByteBuf>>) -> io::Result<()> {
-    (0..INPUT_WINDOW).try_for_each(|_| send(&Report::WantInput))?;
+    (0..INPUT_WINDOW_CHUNKS).try_for_each(|_| send(&Report::WantInput))?;
     // If the connection breaks, stdin stays open: the job must not take truncated input for complete.
     loop {
         match chunks.recv() {

@@ -21,7 +21,7 @@ use crate::os::process::background::BACKGROUND_VAR;
 
 /// Which of the job's processes to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum ProcessScope {
     All,
     /// Those that have the job's standard output or error open.
     OutputWriters,
@@ -35,7 +35,7 @@ pub(super) struct Descendants {
     /// The job's output streams, as `/proc/PID/fd` shows them.
     outputs: Vec<PathBuf>,
     /// Kills the process group if the supervisor dies.
-    guard: Child,
+    kill_guard_process: Child,
 }
 
 impl Descendants {
@@ -44,17 +44,22 @@ impl Descendants {
             Process::new(group.as_raw()).and_then(|process| process.stat()).map_or(0, |stat| stat.starttime);
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("read -r _; kill -s KILL -- -{group}")]).process_group(0);
-        let guard = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Ok(Self { group, start_time, outputs, guard: guard.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))? })
+        let kill_guard_process = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        Ok(Self {
+            group,
+            start_time,
+            outputs,
+            kill_guard_process: kill_guard_process.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))?,
+        })
     }
 
     /// The running processes in `scope`.
-    pub fn list(&self, scope: Scope) -> Vec<Stat> {
+    pub fn list(&self, scope: ProcessScope) -> Vec<Stat> {
         let mut children: BTreeMap<i32, Vec<Stat>> = BTreeMap::new();
         for stat in running_processes() {
             children.entry(stat.ppid).or_default().push(stat);
         }
-        let (marker, guard) = (format!("{BACKGROUND_VAR}=1"), self.guard.id().cast_signed());
+        let (marker, kill_guard_process) = (format!("{BACKGROUND_VAR}=1"), self.kill_guard_process.id().cast_signed());
         let (mut found, mut parents) = (Vec::new(), vec![Pid::this().as_raw()]);
         while let Some(parent) = parents.pop() {
             for stat in children.remove(&parent).unwrap_or_default() {
@@ -63,26 +68,26 @@ impl Descendants {
                     Ordering::Equal => stat.pid < self.group.as_raw(),
                     order => order.is_lt(),
                 };
-                if !is_older && stat.pid != guard && !has_variable(stat.pid, &marker) {
+                if !is_older && stat.pid != kill_guard_process && !has_variable(stat.pid, &marker) {
                     parents.push(stat.pid);
                     found.push(stat);
                 }
             }
         }
-        found.retain(|stat| scope == Scope::All || self.has_output_open(stat.pid));
+        found.retain(|stat| scope == ProcessScope::All || self.has_output_open(stat.pid));
         found
     }
 
     /// Whether a process in `scope` is left. One pass can miss a process whose parent exits while the pass runs.
-    pub fn is_running(&self, scope: Scope) -> bool {
+    pub fn is_running(&self, scope: ProcessScope) -> bool {
         !self.list(scope).is_empty() || !self.list(scope).is_empty()
     }
 
     /// Errors are ignored, because any process may already have ended.
-    pub fn signal(&self, scope: Scope, signal: Signal) {
+    pub fn signal(&self, scope: ProcessScope, signal: Signal) {
         let mut targets = self.list(scope);
         // Unlike a list of processes, this cannot miss a child that is being forked.
-        if scope == Scope::All && killpg(self.group, signal).is_ok() {
+        if scope == ProcessScope::All && killpg(self.group, signal).is_ok() {
             targets.retain(|stat| stat.pgrp != self.group.as_raw());
         }
         for stat in targets {
@@ -91,8 +96,8 @@ impl Descendants {
     }
 
     /// Lets the remaining processes outlive the supervisor.
-    pub fn dismiss_guard(&mut self) {
-        let _ = self.guard.kill().and_then(|()| self.guard.wait());
+    pub fn stop_kill_guard(&mut self) {
+        let _ = self.kill_guard_process.kill().and_then(|()| self.kill_guard_process.wait());
     }
 
     fn has_output_open(&self, pid: i32) -> bool {

@@ -13,16 +13,16 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
-use super::processes::{JobProcesses, Leader};
+use super::processes::{JobLeaderProcess, JobProcesses};
 use super::wrong_gpu::WrongGpuCheck;
 use crate::client::{Client, DaemonEndpoint, DaemonLocation, DaemonSelector};
 use crate::config::Environment;
 use crate::config::client::read_files;
 use crate::config::seeds::HostAddress;
-use crate::launch::job::ticket::Ticket;
+use crate::launch::job::ticket::ReservationTicket;
 use crate::model::reservation::{Hold, HoldAnswer};
 use crate::os::clock;
-use crate::os::process::background::{self, MIN_HOLDER_FD, RESERVATION_VAR};
+use crate::os::process::background::{self, RESERVATION_PIPE_FD_MIN, RESERVATION_VAR};
 
 /// Well inside the grace period of a restarted daemon.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,10 +39,10 @@ pub(super) enum JobKind {
 
 /// The holder's instructions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct HolderConfig {
-    ticket: Ticket,
+pub(crate) struct ReservationHolderConfig {
+    ticket: ReservationTicket,
     kind: JobKind,
-    leader: Leader,
+    leader: JobLeaderProcess,
     daemon: DaemonAddress,
     idle_timeout: Duration,
 }
@@ -53,8 +53,8 @@ enum DaemonAddress {
     Tcp(SocketAddr),
 }
 
-impl HolderConfig {
-    fn step_command(&self, name: &str) -> io::Result<Command> {
+impl ReservationHolderConfig {
+    fn holder_subcommand(&self, name: &str) -> io::Result<Command> {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("peermon").args(["hold", name, &serde_json::to_string(self)?]).current_dir("/");
         background::exclude_from_jobs(&mut command);
@@ -70,7 +70,7 @@ impl HolderConfig {
     }
 
     /// Returns how long the GPUs have been idle, if the daemon answers.
-    fn renew(&self, age: Duration) -> Option<Duration> {
+    fn renew_reservation(&self, age: Duration) -> Option<Duration> {
         let age_seconds = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
         let hold = Hold { running_on: self.ticket.devices, age_seconds, ..self.ticket.hold_request() };
         match self.connect()?.hold(hold).ok()? {
@@ -79,7 +79,7 @@ impl HolderConfig {
         }
     }
 
-    fn announce_lapse(&self) {
+    fn warn_reservation_expired(&self) {
         let idle = match self.idle_timeout.as_secs() {
             seconds @ ..120 => format!("{seconds} seconds"),
             seconds => format!("{} minutes", seconds / 60),
@@ -104,7 +104,7 @@ impl HolderConfig {
 
 /// Starts a holder for this process and its descendants, and marks `command` as part of the job.
 pub(super) fn start(
-    ticket: Ticket,
+    ticket: ReservationTicket,
     kind: JobKind,
     daemon: &DaemonEndpoint,
     command: &mut Command,
@@ -114,10 +114,10 @@ pub(super) fn start(
     let settings =
         read_files(&Environment::of_process()).inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
     let idle_timeout = settings.ok().and_then(|(settings, _)| settings.ssh.gpu_idle_timeout);
-    let config = HolderConfig {
+    let config = ReservationHolderConfig {
         ticket,
         kind,
-        leader: Leader::this_process()?,
+        leader: JobLeaderProcess::this_process()?,
         daemon: match daemon {
             DaemonEndpoint::Unix(path) => DaemonAddress::Unix(std::path::absolute(path)?.into()),
             DaemonEndpoint::Tcp(address) => DaemonAddress::Tcp(*address),
@@ -126,29 +126,29 @@ pub(super) fn start(
     };
     let (reader, writer) = io::pipe()?;
     let mut parent =
-        config.step_command("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        config.holder_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let ready = parent.stdout.take().expect("stdout is piped").read_exact(&mut [0]);
     parent.wait()?;
     ready.map_err(|_| io::Error::other("the reservation holder did not start"))?;
     // The duplicate stays open on purpose, and is not close-on-exec.
-    fcntl(&writer, FcntlArg::F_DUPFD(MIN_HOLDER_FD))?;
+    fcntl(&writer, FcntlArg::F_DUPFD(RESERVATION_PIPE_FD_MIN))?;
     Ok(())
 }
 
 /// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
-pub(crate) fn detach(config: &HolderConfig) -> io::Result<()> {
+pub(crate) fn detach(config: &ReservationHolderConfig) -> io::Result<()> {
     setsid()?;
-    background::close_holder_pipes();
-    config.step_command("watch")?.spawn().map(drop)
+    background::close_reservation_pipes();
+    config.holder_subcommand("watch")?.spawn().map(drop)
 }
 
 /// Holds the reservation. Standard input is the pipe that the job inherits.
-pub(crate) fn watch(config: &HolderConfig) -> io::Result<()> {
+pub(crate) fn watch(config: &ReservationHolderConfig) -> io::Result<()> {
     // Otherwise `ps` and `top` would show the name "exe".
     nix::sys::prctl::set_name(c"peermon-hold")?;
     let mut job = JobProcesses::new(config.leader, config.ticket.request);
     let started = clock::now();
-    config.renew(Duration::ZERO);
+    config.renew_reservation(Duration::ZERO);
     io::stdout().write_all(b"\n")?;
     let mut command_seen_at = started;
     let mut wrong_gpu = WrongGpuCheck::new(started, config.ticket.devices);
@@ -157,11 +157,11 @@ pub(crate) fn watch(config: &HolderConfig) -> io::Result<()> {
             config.notify(&warning);
         }
         let (now, has_leader) = (clock::now(), config.leader.is_running());
-        let idle = config.renew(now.since(started));
+        let idle = config.renew_reservation(now.since(started));
         if has_leader && config.kind == JobKind::Command {
             command_seen_at = now;
         } else if idle.is_some_and(|idle| idle.min(now.since(command_seen_at)) >= config.idle_timeout) {
-            config.announce_lapse();
+            config.warn_reservation_expired();
             break;
         }
     }

@@ -4,25 +4,25 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use crate::facts::{Presence, drain_of};
-use crate::launch::job::find_daemon::{FindError, HostDaemon};
+use crate::facts::{UserPresence, drain_of};
+use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::frames::WithdrawalReason;
 use crate::model::HostView;
-use crate::sensors::{LocalMachine, Slice};
+use crate::sensors::{LocalMachine, SystemdSlice};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct HostWatch {
-    daemon: HostDaemon,
+pub(super) struct WithdrawalMonitor {
+    daemon: DaemonLocator,
     /// The daemon's latest answer, which stays in force while the daemon is down.
     local_host: HostView,
     machine: LocalMachine,
 }
 
-impl HostWatch {
-    pub fn new(daemon: HostDaemon) -> Result<Self, FindError> {
+impl WithdrawalMonitor {
+    pub fn new(daemon: DaemonLocator) -> Result<Self, FindDaemonError> {
         let (_, local_host) = daemon.find()?;
-        Ok(Self { daemon, local_host, machine: LocalMachine::new(Path::new("/proc"), Slice::Host) })
+        Ok(Self { daemon, local_host, machine: LocalMachine::new(Path::new("/proc"), SystemdSlice::Host) })
     }
 
     pub fn withdrawal_reason(&self) -> Option<WithdrawalReason> {
@@ -30,7 +30,7 @@ impl HostWatch {
             return Some(WithdrawalReason::Drained);
         }
         // The sessions are also read directly: a changing load uses up the daemon's budget for early reports.
-        let presence = Presence::from_host(&self.local_host)?;
+        let presence = UserPresence::from_host(&self.local_host)?;
         (presence.console || self.machine.has_console_user()).then_some(WithdrawalReason::Console)
     }
 

@@ -15,17 +15,17 @@ use crate::os::clock;
 use crate::os::process::background::RESERVATION_VAR;
 
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
-const POLL_MIN: Duration = Duration::from_millis(1);
-const POLL_MAX: Duration = Duration::from_millis(250);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// The job's first process. The start time guards against a reused process id.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Leader {
+pub(super) struct JobLeaderProcess {
     pid: i32,
     started: u64,
 }
 
-impl Leader {
+impl JobLeaderProcess {
     pub fn this_process() -> io::Result<Self> {
         let stat = Process::myself().and_then(|process| process.stat()).map_err(io::Error::other)?;
         Ok(Self { pid: stat.pid, started: stat.starttime })
@@ -43,20 +43,20 @@ impl Leader {
 /// Watches for the end of a job.
 #[derive(Debug)]
 pub(super) struct JobProcesses {
-    leader: Leader,
-    marker: String,
+    leader: JobLeaderProcess,
+    env_marker: String,
     /// Id and start time of one process of the job. `/proc` is searched only when it ends.
-    watched: (i32, u64),
+    watched_process: (i32, u64),
     poll_interval: Duration,
 }
 
 impl JobProcesses {
-    pub fn new(leader: Leader, request: u64) -> Self {
+    pub fn new(leader: JobLeaderProcess, request: u64) -> Self {
         Self {
             leader,
-            marker: format!("{RESERVATION_VAR}={request}"),
-            watched: (leader.pid, leader.started),
-            poll_interval: POLL_MIN,
+            env_marker: format!("{RESERVATION_VAR}={request}"),
+            watched_process: (leader.pid, leader.started),
+            poll_interval: POLL_INTERVAL_MIN,
         }
     }
 
@@ -69,22 +69,22 @@ impl JobProcesses {
             return true;
         }
         while clock::now() < deadline {
-            if !is_running(self.watched.0, self.watched.1) {
+            if !is_running(self.watched_process.0, self.watched_process.1) {
                 // One pass can miss a process that forks and exits while the pass runs.
                 let Some(next) = self.members().next().or_else(|| self.members().next()) else { return false };
-                self.watched = (next.pid, next.starttime);
+                self.watched_process = (next.pid, next.starttime);
             }
             thread::sleep(self.poll_interval);
-            self.poll_interval = (self.poll_interval * 2).min(POLL_MAX);
+            self.poll_interval = (self.poll_interval * 2).min(POLL_INTERVAL_MAX);
         }
         true
     }
 
     /// The processes that are in the leader's session or have the marker.
     pub fn members(&self) -> impl Iterator<Item = Stat> {
-        let Leader { pid, started: start_time } = self.leader;
+        let JobLeaderProcess { pid, started: start_time } = self.leader;
         running_processes().filter(move |stat| {
-            stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.marker))
+            stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.env_marker))
         })
     }
 }

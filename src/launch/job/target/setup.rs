@@ -17,14 +17,14 @@ use nix::unistd::{Pid, getsid};
 
 use super::channel::{Event, send, spawn, warn};
 use super::holder::JobKind;
-use super::host_watch::HostWatch;
-use super::takeover::{TakeoverError, take_over};
+use super::host_watch::WithdrawalMonitor;
+use super::takeover::{TakeoverError, take_over_reservation};
 use super::terminal;
-use crate::launch::gpu_env::{self, SELECTOR_VARS};
-use crate::launch::job::find_daemon::HostDaemon;
+use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
+use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobEnd, JobSpec, ProcessSettings, Report, Role};
 use crate::launch::job::rendezvous;
-use crate::os::process::background::JOB_VAR;
+use crate::os::process::background::JOB_ENV_VAR;
 use crate::os::{clock, entropy};
 
 /// A job whose command has started.
@@ -88,12 +88,12 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     };
     if spec.ticket.is_some() {
         // A selector from the login shell's startup files would apply on top of the reservation.
-        for name in SELECTOR_VARS {
+        for name in GPU_SELECTOR_VARS {
             command.env_remove(name);
         }
     }
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
-    command.env(JOB_VAR, entropy::random_u64().to_string());
+    command.env(JOB_ENV_VAR, entropy::random_u64().to_string());
     if let Some(missing) =
         variable("TMPDIR".as_ref()).map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
     {
@@ -113,8 +113,8 @@ fn select_gpus(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) 
     let Some(ticket) = &spec.ticket else { return Ok(()) };
     let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
     let mut interruption = None;
-    let result = take_over(ticket, kind, command, warn, |delay| {
-        interruption = pause(events, delay).err();
+    let result = take_over_reservation(ticket, kind, command, warn, |delay| {
+        interruption = sleep_unless_interrupted(events, delay).err();
         interruption.is_none()
     });
     result.map_err(|error| match interruption {
@@ -126,8 +126,8 @@ fn select_gpus(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) 
     })
 }
 
-fn hide_reserved_gpus(daemon: &HostDaemon, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
-    let (variables, is_any_visible) = gpu_env::hide_reserved(&daemon.find()?.1)?;
+fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
+    let (variables, is_any_visible) = gpu_env::env_hiding_reserved_gpus(&daemon.find()?.1)?;
     command.envs(variables);
     if !is_any_visible {
         warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");
@@ -183,7 +183,8 @@ fn await_start(
             rendezvous::set_port(command, request_permission(reserved.as_ref().map(|(_listener, port)| *port))?);
         }
         Role::Worker { daemon, .. } => {
-            let watch = HostWatch::new(daemon.clone()).map_err(|error| JobEnd::SetupFailed(error.to_string()))?;
+            let watch =
+                WithdrawalMonitor::new(daemon.clone()).map_err(|error| JobEnd::SetupFailed(error.to_string()))?;
             if let Some(reason) = watch.withdrawal_reason() {
                 return Err(JobEnd::Declined(reason));
             }
@@ -191,11 +192,11 @@ fn await_start(
             spawn(sender, move |_| Event::Withdraw(watch.wait()));
         }
     }
-    pause(events, Duration::ZERO)
+    sleep_unless_interrupted(events, Duration::ZERO)
 }
 
 /// Sleeps, and fails if the job must not start any more.
-fn pause(events: &Receiver<Event>, duration: Duration) -> Result<(), JobEnd> {
+fn sleep_unless_interrupted(events: &Receiver<Event>, duration: Duration) -> Result<(), JobEnd> {
     let deadline = clock::now().after(duration);
     while let Ok(event) = events.recv_timeout(deadline.since(clock::now())) {
         check_interruption(&event)?;

@@ -4,7 +4,7 @@ use std::fs;
 
 use procfs::process::all_processes;
 
-use crate::launch::gpu_env::SELECTOR_VARS;
+use crate::launch::gpu_env::GPU_SELECTOR_VARS;
 use crate::os::process::privileges;
 
 const STARTUP_FILES: [&str; 10] = [
@@ -25,7 +25,7 @@ pub(super) fn check_startup_files(warn: impl Fn(&str)) {
     let Some(home) = dirs::home_dir() else { return };
     for file in STARTUP_FILES {
         let text = fs::read(home.join(file)).unwrap_or_default();
-        if let Some(name) = String::from_utf8_lossy(&text).lines().find_map(assigned_selector) {
+        if let Some(name) = String::from_utf8_lossy(&text).lines().find_map(assigned_gpu_variable) {
             warn(&format!("~/{file} sets {name}, which overrides the reservation; remove that line"));
         }
     }
@@ -46,13 +46,13 @@ pub(super) fn check_tmux(gpu_indices: &str, warn: impl Fn(&str)) {
 }
 
 /// The selector that a line of sh, csh or fish sets unconditionally.
-fn assigned_selector(line: &str) -> Option<&'static str> {
+fn assigned_gpu_variable(line: &str) -> Option<&'static str> {
     let is_keyword = |word: &&str| matches!(*word, "export" | "setenv" | "set" | "declare") || word.starts_with('-');
     let mut words = line.split_whitespace().skip_while(is_keyword);
     let assignment = words.next()?;
     let (name, value) = assignment.split_once('=').or_else(|| Some((assignment, words.next()?)))?;
     // `NAME=${NAME:-0}` keeps the reservation.
-    SELECTOR_VARS.into_iter().find(|selector| *selector == name && !value.contains(name))
+    GPU_SELECTOR_VARS.into_iter().find(|selector| *selector == name && !value.contains(name))
 }
 
 #[cfg(test)]
@@ -60,12 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_only_unconditional_assignments() {
+    fn only_unconditional_gpu_variable_assignments_are_detected() {
         let sets = ["export NAME=0", "  NAME=0,1; export NAME", "setenv NAME 1", "set -gx NAME 1", "export NAME="];
         let keeps = ["# export NAME=0", "export NAME=${NAME:-0}", "alias g0='NAME=0'", "echo $NAME", "export NAME", ""];
         for (lines, expected) in [(&sets[..], Some("CUDA_VISIBLE_DEVICES")), (&keeps[..], None)] {
             for line in lines {
-                assert_eq!(assigned_selector(&line.replace("NAME", "CUDA_VISIBLE_DEVICES")), expected, "{line}");
+                assert_eq!(assigned_gpu_variable(&line.replace("NAME", "CUDA_VISIBLE_DEVICES")), expected, "{line}");
             }
         }
     }

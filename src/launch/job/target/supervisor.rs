@@ -18,7 +18,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::channel::{self, Event, send, spawn};
-use super::descendants::{Descendants, Scope, reap_child};
+use super::descendants::{Descendants, ProcessScope, reap_child};
 use super::setup::{self, StartedJob, Streams};
 use super::terminal;
 use crate::launch::job::frames::{
@@ -81,7 +81,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         std::iter::from_fn(reap_child).try_for_each(|(pid, end)| ended_children.send(Event::ChildEnded(pid, end)))
     });
     supervisor.run();
-    supervisor.descendants.dismiss_guard();
+    supervisor.descendants.stop_kill_guard();
     supervisor.report_end();
     Ok(())
 }
@@ -107,7 +107,7 @@ enum Phase {
         deadline: Timestamp,
     },
     Stopping {
-        scope: Scope,
+        scope: ProcessScope,
         kill_at: Timestamp,
     },
     /// Any remaining processes are left running.
@@ -136,30 +136,30 @@ struct Supervisor {
 impl Supervisor {
     fn run(&mut self) {
         while self.phase != Phase::Done {
-            self.step(if self.phase == Phase::Running { HEARTBEAT_INTERVAL } else { STOP_POLL_INTERVAL });
-            self.advance(clock::now());
+            self.handle_next_event(if self.phase == Phase::Running { HEARTBEAT_INTERVAL } else { STOP_POLL_INTERVAL });
+            self.advance_phase(clock::now());
         }
         self.drain_output();
     }
 
     /// Moves to the next phase if it is due.
-    fn advance(&mut self, now: Timestamp) {
+    fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
             Phase::Running | Phase::Failed { .. } if self.end.is_some() && self.open_outputs == 0 => {
                 self.phase = Phase::Done;
             }
             Phase::Failed { deadline } if deadline <= now => {
                 let writers: Vec<String> =
-                    self.descendants.list(Scope::OutputWriters).into_iter().map(|stat| stat.comm).collect();
+                    self.descendants.list(ProcessScope::OutputWriters).into_iter().map(|stat| stat.comm).collect();
                 if let [first, others @ ..] = &writers[..] {
                     let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
                     self.warn(format!("the command failed; ending {first}{others}, which still had its output open"));
                 }
-                self.stop(Scope::OutputWriters, Signal::SIGTERM);
+                self.stop(ProcessScope::OutputWriters, Signal::SIGTERM);
             }
             Phase::Retiring { deadline, .. } if deadline <= now => {
                 self.warn(format!("--retire did not finish within {:?} (--grace)", self.spec.grace));
-                self.stop(Scope::All, Signal::SIGTERM);
+                self.stop(ProcessScope::All, Signal::SIGTERM);
             }
             Phase::Stopping { scope, .. } if self.end.is_some() && !self.descendants.is_running(scope) => {
                 self.phase = Phase::Done;
@@ -174,7 +174,7 @@ impl Supervisor {
         let started = clock::now();
         let mut deadline = started.after(OUTPUT_CLOSE_TIMEOUT);
         while self.open_outputs > 0 && self.last_contact.is_some() && clock::now() < deadline {
-            self.step(STOP_POLL_INTERVAL);
+            self.handle_next_event(STOP_POLL_INTERVAL);
             let may_extend = self.terminal.is_none() || clock::now().since(started) < TERMINAL_DRAIN_TIMEOUT;
             if may_extend && channel::is_output_blocked() {
                 deadline = clock::now().after(OUTPUT_CLOSE_TIMEOUT);
@@ -198,14 +198,14 @@ impl Supervisor {
     }
 
     /// Handles at most one event.
-    fn step(&mut self, timeout: Duration) {
+    fn handle_next_event(&mut self, timeout: Duration) {
         match self.events.recv_timeout(timeout) {
             Ok(Event::Contact) => self.last_contact = self.last_contact.map(|_| clock::now()),
             Ok(Event::Disconnected) => self.last_contact = None,
-            Ok(Event::Stop(signal)) => self.stop(Scope::All, signal),
+            Ok(Event::Stop(signal)) => self.stop(ProcessScope::All, signal),
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
-                self.stop(Scope::All, Signal::SIGTERM);
+                self.stop(ProcessScope::All, Signal::SIGTERM);
             }
             Ok(Event::Resize(size)) => drop(self.terminal.as_ref().map(|master| terminal::resize(master, size))),
             Ok(Event::Withdraw(reason)) if self.phase == Phase::Running => self.withdraw(reason),
@@ -219,7 +219,7 @@ impl Supervisor {
                 // Closing the terminal hangs the shell up, as under ssh, and spares what was started with nohup.
                 self.phase = Phase::Done;
             } else {
-                self.stop(Scope::All, Signal::SIGTERM);
+                self.stop(ProcessScope::All, Signal::SIGTERM);
             }
         }
     }
@@ -229,7 +229,7 @@ impl Supervisor {
             if let JobEnd::Exited(code @ 1..) = end {
                 self.warn(format!("--retire exited with status {code}"));
             }
-            return self.stop(Scope::All, Signal::SIGTERM);
+            return self.stop(ProcessScope::All, Signal::SIGTERM);
         }
         if child != self.pid {
             return;
@@ -242,15 +242,15 @@ impl Supervisor {
                 self.phase = Phase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT) };
             }
             Role::Single if self.terminal.is_some() => self.phase = Phase::Done,
-            Role::Rank { .. } if has_failed => self.stop(Scope::All, Signal::SIGTERM),
-            Role::Worker { .. } => self.stop(Scope::All, Signal::SIGTERM),
+            Role::Rank { .. } if has_failed => self.stop(ProcessScope::All, Signal::SIGTERM),
+            Role::Worker { .. } => self.stop(ProcessScope::All, Signal::SIGTERM),
             Role::Single | Role::Rank { .. } => {}
         }
     }
 
     fn withdraw(&mut self, reason: WithdrawalReason) {
         self.report(Report::Leaving(reason));
-        let Some(mut retire) = self.retire.take() else { return self.stop(Scope::All, Signal::SIGTERM) };
+        let Some(mut retire) = self.retire.take() else { return self.stop(ProcessScope::All, Signal::SIGTERM) };
         match retire.env("PEERMON_REASON", reason.name()).spawn() {
             Ok(mut child) => {
                 let (pid, deadline) = (Pid::from_raw(child.id().cast_signed()), clock::now().after(self.spec.grace));
@@ -260,12 +260,12 @@ impl Supervisor {
             }
             Err(error) => {
                 self.warn(format!("cannot run --retire: {error}"));
-                self.stop(Scope::All, Signal::SIGTERM);
+                self.stop(ProcessScope::All, Signal::SIGTERM);
             }
         }
     }
 
-    fn stop(&mut self, scope: Scope, signal: Signal) {
+    fn stop(&mut self, scope: ProcessScope, signal: Signal) {
         let kill_at = match self.phase {
             Phase::Done => return,
             Phase::Stopping { scope: current, kill_at } if current == scope => kill_at,

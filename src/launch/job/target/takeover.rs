@@ -9,9 +9,9 @@ use std::{env, io, thread};
 use super::holder::{self, JobKind};
 use super::shell_warnings;
 use crate::client::{Client, ClientError};
-use crate::launch::gpu_env::Devices;
-use crate::launch::job::find_daemon::FindError;
-use crate::launch::job::ticket::Ticket;
+use crate::launch::gpu_env::SelectedGpus;
+use crate::launch::job::find_daemon::FindDaemonError;
+use crate::launch::job::ticket::ReservationTicket;
 use crate::model::reservation::HoldAnswer;
 use crate::os::clock;
 
@@ -25,7 +25,7 @@ pub(crate) enum TakeoverError {
     #[error("the GPU reservation expired before the login completed, and the GPUs are now taken")]
     Expired,
     #[error("cannot hold the GPU reservation: {0}")]
-    Daemon(#[from] FindError),
+    Daemon(#[from] FindDaemonError),
     #[error("cannot hold the GPU reservation: the host has no current GPU metrics")]
     NoSample,
     #[error("cannot hold the GPU reservation: {0}")]
@@ -37,14 +37,14 @@ pub(crate) enum TakeoverError {
 impl TakeoverError {
     /// Whether the daemon may recover, for example after a restart.
     pub(super) fn is_temporary(&self) -> bool {
-        matches!(self, Self::Daemon(FindError::NoResponse) | Self::NoSample | Self::Client(_))
+        matches!(self, Self::Daemon(FindDaemonError::NoResponse) | Self::NoSample | Self::Client(_))
     }
 }
 
 /// Reserves the GPUs for this process and its descendants, and restricts `command` to them. `pause` sleeps between
 /// attempts, and returns false to give up.
-pub(super) fn take_over(
-    ticket: &Ticket,
+pub(super) fn take_over_reservation(
+    ticket: &ReservationTicket,
     kind: JobKind,
     command: &mut Command,
     warn: impl Fn(&str),
@@ -52,14 +52,20 @@ pub(super) fn take_over(
 ) -> Result<(), TakeoverError> {
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
     let (client, held, devices) = loop {
-        match try_hold(ticket) {
+        match try_hold_reservation(ticket) {
             Err(error) if error.is_temporary() && clock::now() < deadline && pause(RETRY_DELAY) => {}
             result => break result?,
         }
     };
     match held {
         Some(held) => {
-            holder::start(Ticket { devices: held, ..ticket.clone() }, kind, client.daemon(), command, &warn)?;
+            holder::start(
+                ReservationTicket { devices: held, ..ticket.clone() },
+                kind,
+                client.daemon(),
+                command,
+                &warn,
+            )?;
             if held != ticket.devices {
                 warn(&format!("the reservation expired during the login; using {devices} instead"));
             }
@@ -80,7 +86,7 @@ pub(super) fn take_over(
 /// Replaces this process with the user's shell, so that signals, the terminal and the exit status work as with plain ssh.
 /// `fallback_command` is the equivalent `sh` command without a holder. Returns only on failure.
 pub(crate) fn exec_shell(
-    ticket: &Ticket,
+    ticket: &ReservationTicket,
     command_line: &OsStr,
     fallback_command: &OsStr,
     warn: impl Fn(&str),
@@ -95,10 +101,10 @@ pub(crate) fn exec_shell(
         thread::sleep(delay);
         true
     };
-    match take_over(ticket, kind, shell.args(arguments), &warn, pause) {
+    match take_over_reservation(ticket, kind, shell.args(arguments), &warn, pause) {
         Ok(()) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
-        Err(error @ TakeoverError::Daemon(FindError::OtherUser)) => {
+        Err(error @ TakeoverError::Daemon(FindDaemonError::OtherUser)) => {
             warn(&format!("{error}; the GPUs are reserved only briefly"));
             Command::new("/bin/sh").arg("-c").arg(fallback_command).exec().into()
         }
@@ -107,16 +113,16 @@ pub(crate) fn exec_shell(
 }
 
 /// Returns the daemon, the held GPUs (`None` with an older daemon) and their description.
-fn try_hold(ticket: &Ticket) -> Result<(Client, Option<u32>, Devices), TakeoverError> {
+fn try_hold_reservation(ticket: &ReservationTicket) -> Result<(Client, Option<u32>, SelectedGpus), TakeoverError> {
     let (mut client, local_host) = ticket.daemon.find()?;
     let held = match client.hold(ticket.hold_request()) {
         Ok(HoldAnswer::Held { devices, .. }) => Some(devices),
         Ok(HoldAnswer::Settling) => return Err(TakeoverError::NoSample),
         Ok(HoldAnswer::Unavailable) => return Err(TakeoverError::Expired),
-        Ok(HoldAnswer::WrongDaemon) => return Err(FindError::NoResponse.into()),
+        Ok(HoldAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
         Err(error) if error.is_from_older_daemon() => None,
         Err(error) => return Err(error.into()),
     };
-    let devices = Devices::new(&local_host, held.unwrap_or(ticket.devices), ticket.by_uuid);
+    let devices = SelectedGpus::new(&local_host, held.unwrap_or(ticket.devices), ticket.by_uuid);
     Ok((client, held, devices.ok_or(TakeoverError::NoSample)?))
 }

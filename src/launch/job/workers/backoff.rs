@@ -13,37 +13,37 @@ use crate::model::{NodeId, Timestamp};
 pub(super) const MAX_ATTEMPTS: u32 = 5;
 
 /// A worker that has run for this long clears the record of failures.
-pub(super) const STABLE_AFTER: Duration = Duration::from_secs(60);
+pub(super) const WORKER_STABLE_AFTER: Duration = Duration::from_secs(60);
 
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
 /// A host's failures are forgotten this long after its delay, so that it regains its rank.
-const FORGET_AFTER: Duration = Duration::from_secs(300);
+const FAILURE_EXPIRY: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backoff {
     /// Consecutive failures of each host, and the time of its next attempt.
     hosts: BTreeMap<NodeId, (u32, Timestamp)>,
-    wave: u64,
-    failed_waves: u32,
-    next_wave: Option<Timestamp>,
+    retry_round: u64,
+    failed_rounds: u32,
+    next_round_time: Option<Timestamp>,
 }
 
 impl Backoff {
     /// The wave of a worker that starts now.
-    pub fn wave(&self) -> u64 {
-        self.wave
+    pub fn retry_round(&self) -> u64 {
+        self.retry_round
     }
 
     pub fn allows(&self, now: Timestamp, host: NodeId) -> bool {
-        self.next_wave.is_none_or(|retry_at| retry_at <= now)
+        self.next_round_time.is_none_or(|retry_at| retry_at <= now)
             && self.hosts.get(&host).is_none_or(|(_, retry_at)| *retry_at <= now)
     }
 
     pub fn failures(&self, now: Timestamp, host: NodeId) -> u32 {
         self.hosts
             .get(&host)
-            .filter(|(_, retry_at)| now < retry_at.after(FORGET_AFTER))
+            .filter(|(_, retry_at)| now < retry_at.after(FAILURE_EXPIRY))
             .map_or(0, |(failures, _)| *failures)
     }
 
@@ -63,17 +63,17 @@ impl Backoff {
     }
 
     /// Records the failure of a worker of `wave`, given the oldest wave that still runs. Returns whether to give up.
-    pub fn record_command_failure(&mut self, now: Timestamp, wave: u64, oldest_wave: Option<u64>) -> bool {
-        if wave == self.wave && oldest_wave.is_none_or(|oldest_wave| oldest_wave == wave) {
-            self.wave += 1;
-            self.failed_waves += 1;
-            self.next_wave = Some(now.after(delay(self.failed_waves)));
+    pub fn record_command_failure(&mut self, now: Timestamp, retry_round: u64, oldest_round: Option<u64>) -> bool {
+        if retry_round == self.retry_round && oldest_round.is_none_or(|oldest_round| oldest_round == retry_round) {
+            self.retry_round += 1;
+            self.failed_rounds += 1;
+            self.next_round_time = Some(now.after(delay(self.failed_rounds)));
         }
-        self.failed_waves >= MAX_ATTEMPTS
+        self.failed_rounds >= MAX_ATTEMPTS
     }
 
     pub fn record_command_success(&mut self) {
-        (self.failed_waves, self.next_wave) = (0, None);
+        (self.failed_rounds, self.next_round_time) = (0, None);
     }
 }
 
@@ -89,17 +89,17 @@ mod tests {
     const HOST: NodeId = NodeId::from_u64(1);
 
     #[test]
-    fn simultaneous_failures_count_once() {
+    fn simultaneous_worker_failures_count_as_one_attempt() {
         let mut backoff = Backoff::default();
         for seconds in [1, 2, 4, 8] {
-            let wave = backoff.wave();
-            assert!((0..100).all(|_| !backoff.record_command_failure(NOW, wave, Some(wave))));
+            let retry_round = backoff.retry_round();
+            assert!((0..100).all(|_| !backoff.record_command_failure(NOW, retry_round, Some(retry_round))));
             assert!(!backoff.allows(NOW.after(Duration::from_secs(seconds - 1)), HOST));
             assert!(backoff.allows(NOW.after(Duration::from_secs(seconds)), HOST));
         }
-        assert!(backoff.clone().record_command_failure(NOW, backoff.wave(), None));
+        assert!(backoff.clone().record_command_failure(NOW, backoff.retry_round(), None));
         backoff.record_command_success();
-        assert!(!backoff.record_command_failure(NOW, backoff.wave(), None));
+        assert!(!backoff.record_command_failure(NOW, backoff.retry_round(), None));
     }
 
     #[test]
@@ -107,7 +107,7 @@ mod tests {
         let mut backoff = Backoff::default();
         backoff.record_host_failure(NOW, HOST, Duration::ZERO);
         assert_eq!(backoff.failures(NOW.after(MAX_DELAY), HOST), 1);
-        assert_eq!(backoff.failures(NOW.after(MAX_DELAY + FORGET_AFTER), HOST), 0);
+        assert_eq!(backoff.failures(NOW.after(MAX_DELAY + FAILURE_EXPIRY), HOST), 0);
     }
 
     #[test]
@@ -115,7 +115,7 @@ mod tests {
         let mut backoff = Backoff::default();
         for _ in 0..100 {
             backoff.record_host_failure(NOW, HOST, Duration::ZERO);
-            assert!(!backoff.record_command_failure(NOW, backoff.wave(), Some(0)));
+            assert!(!backoff.record_command_failure(NOW, backoff.retry_round(), Some(0)));
         }
         let soon = NOW.after(Duration::from_secs(1));
         assert!(backoff.allows(soon, NodeId::from_u64(2)) && !backoff.allows(soon, HOST));

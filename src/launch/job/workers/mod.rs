@@ -17,14 +17,14 @@ use crossbeam::channel::{self, Sender};
 use nix::sys::signal::Signal;
 
 use super::caller::plan::JobPlan;
-use super::caller::remote::{Notice, Outcome};
+use super::caller::remote::{JobNotice, JobOutcome};
 use super::caller::signals::SignalRelay;
 use super::caller::status::JobStatus;
 use crate::cli::console::Console;
 use crate::launch::launcher::Launcher;
-use crate::launch::reserve::Reserver;
+use crate::launch::reserve::ReservationRequester;
 use pool::Pool;
-use search::{Demand, SearchResult};
+use search::{SearchResult, WorkerDemand};
 
 /// What to keep running.
 pub(crate) struct PoolConfig {
@@ -39,9 +39,9 @@ pub(crate) struct PoolConfig {
 /// Workers are identified by their serial number.
 enum Event {
     SearchDone(SearchResult),
-    Notice(u64, Notice),
+    Notice(u64, JobNotice),
     /// Includes the last lines of the worker's error stream.
-    Finished(u64, Outcome, Vec<String>),
+    Finished(u64, JobOutcome, Vec<String>),
     Scale(usize),
     /// Stop all workers and exit with this code.
     Shutdown(i32),
@@ -51,7 +51,7 @@ enum Event {
 pub(crate) fn run(
     config: PoolConfig,
     launcher: Launcher<'static>,
-    reserver: Reserver,
+    reserver: ReservationRequester,
     signals: &SignalRelay,
     console: &'static Console,
 ) -> JobStatus {
@@ -68,7 +68,7 @@ pub(crate) fn run(
         thread::spawn(move || read_commands(&sender, console));
     }
     let mut pool = Pool::new(config, launcher.query.clone(), sender.clone(), console);
-    let demand = Arc::new(Mutex::new(Demand::default()));
+    let demand = Arc::new(Mutex::new(WorkerDemand::default()));
     let shared_demand = Arc::clone(&demand);
     thread::spawn(move || search::serve(launcher, reserver, &shared_demand, &requests, &sender));
     let mut is_searching = false;

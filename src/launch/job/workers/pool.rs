@@ -7,9 +7,9 @@ use std::{io, thread};
 use crossbeam::channel::Sender;
 use nix::sys::signal::Signal;
 
-use super::backoff::{Backoff, MAX_ATTEMPTS, STABLE_AFTER};
+use super::backoff::{Backoff, MAX_ATTEMPTS, WORKER_STABLE_AFTER};
 use super::events::{LossReason, WorkerChange};
-use super::search::{Demand, SearchResult};
+use super::search::{SearchResult, WorkerDemand};
 use super::{Event, PoolConfig};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -17,13 +17,13 @@ use crate::cli::host_query::HostQuery;
 use crate::client::Client;
 use crate::launch::job::caller::labelled::LabelledOutput;
 use crate::launch::job::caller::liveness::{HostMonitor, Liveness};
-use crate::launch::job::caller::remote::{JobHandle, Notice, Outcome};
+use crate::launch::job::caller::remote::{JobHandle, JobNotice, JobOutcome};
 use crate::launch::job::caller::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailures};
 use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
-use crate::launch::job::find_daemon::HostDaemon;
+use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobEnd, Role, WithdrawalReason};
 use crate::launch::launcher::Connection;
-use crate::launch::reserve::Reserver;
+use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::{HostView, NodeId, Timestamp};
 use crate::os::clock;
@@ -36,15 +36,15 @@ struct Worker {
     id: String,
     host: HostView,
     job: JobHandle,
-    wave: u64,
+    retry_round: u64,
     /// When its command started.
     joined_at: Option<Timestamp>,
-    leaving: Option<WithdrawalReason>,
+    withdrawal_reason: Option<WithdrawalReason>,
 }
 
 impl Worker {
     fn is_stable(&self) -> bool {
-        self.joined_at.is_some_and(|joined_at| clock::now().since(joined_at) >= STABLE_AFTER)
+        self.joined_at.is_some_and(|joined_at| clock::now().since(joined_at) >= WORKER_STABLE_AFTER)
     }
 }
 
@@ -58,9 +58,9 @@ pub(super) struct Pool<'a> {
     serial: u64,
     backoff: Backoff,
     /// The hosts on which the command has started at some time.
-    started_on: BTreeSet<NodeId>,
+    hosts_started_on: BTreeSet<NodeId>,
     /// The hosts that have refused the login, with the errors.
-    refused: BTreeMap<NodeId, Failure>,
+    login_refusals: BTreeMap<NodeId, Failure>,
     start_failures: StartFailures,
     monitor: HostMonitor,
     /// Set once the pool is shutting down.
@@ -79,22 +79,22 @@ impl<'a> Pool<'a> {
             workers,
             serial: 0,
             backoff,
-            started_on: BTreeSet::new(),
-            refused: BTreeMap::new(),
+            hosts_started_on: BTreeSet::new(),
+            login_refusals: BTreeMap::new(),
             start_failures: StartFailures::default(),
             result: None,
         }
     }
 
-    pub fn demand(&self) -> Demand {
+    pub fn demand(&self) -> WorkerDemand {
         let occupied = self.workers.values().map(|worker| worker.host.id).collect();
-        Demand {
+        WorkerDemand {
             target: self.config.count,
             active: self.active().len(),
-            occupied,
+            occupied_hosts: occupied,
             backoff: self.backoff.clone(),
-            refused: self.refused.clone(),
-            has_started: !self.started_on.is_empty(),
+            login_refusals: self.login_refusals.clone(),
+            has_started: !self.hosts_started_on.is_empty(),
         }
     }
 
@@ -105,15 +105,15 @@ impl<'a> Pool<'a> {
                 let (connection, mut reserver) = *found;
                 if self.active().len() >= self.config.count
                     || !self.backoff.allows(clock::now(), connection.host.id)
-                    || self.refused.contains_key(&connection.host.id)
+                    || self.login_refusals.contains_key(&connection.host.id)
                 {
-                    return_grant(&self.query, &mut reserver);
+                    release_reservation(&self.query, &mut reserver);
                 } else if let Err(error) = self.start(connection, reserver) {
                     self.shut_down(io_failure("start ssh")(error).into());
                 }
             }
             Event::SearchDone(SearchResult::Failed(failure))
-                if self.refused.values().any(|known| *known == failure) =>
+                if self.login_refusals.values().any(|known| *known == failure) =>
             {
                 self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
             }
@@ -129,14 +129,19 @@ impl<'a> Pool<'a> {
 
     /// The workers that are not leaving.
     fn active(&self) -> Vec<u64> {
-        self.workers.iter().filter(|(_, worker)| worker.leaving.is_none()).map(|(serial, _)| *serial).collect()
+        self.workers
+            .iter()
+            .filter(|(_, worker)| worker.withdrawal_reason.is_none())
+            .map(|(serial, _)| *serial)
+            .collect()
     }
 
-    fn start(&mut self, connection: Connection, mut reserver: Reserver) -> io::Result<()> {
+    fn start(&mut self, connection: Connection, mut reserver: ReservationRequester) -> io::Result<()> {
         self.serial += 1;
         let (serial, query, events) = (self.serial, self.query.clone(), self.events.clone());
         let (id, host) = (format!("{}-{serial}", connection.host.name), connection.host.clone());
-        let role = Role::Worker { daemon: HostDaemon::new(host.id, &query.daemon), retire: self.config.retire.clone() };
+        let role =
+            Role::Worker { daemon: DaemonLocator::new(host.id, &query.daemon), retire: self.config.retire.clone() };
         let mut placed = self.config.plan.place(connection, role);
         placed.spec.variables.extend([
             ("PEERMON_WORKER".into(), id.as_str().into()),
@@ -145,28 +150,35 @@ impl<'a> Pool<'a> {
         ]);
         let output = LabelledOutput::new(&host.name, self.config.json);
         let job = placed.start(output.streams(false))?;
-        let worker = Worker { id, host, job: job.handle(), wave: self.backoff.wave(), joined_at: None, leaving: None };
+        let worker = Worker {
+            id,
+            host,
+            job: job.handle(),
+            retry_round: self.backoff.retry_round(),
+            joined_at: None,
+            withdrawal_reason: None,
+        };
         self.workers.insert(serial, worker);
         thread::spawn(move || {
             let outcome = job.wait(|notice| drop(events.send(Event::Notice(serial, notice))));
-            let outcome = output.finish().map_or_else(Outcome::StreamFailed, |()| outcome);
-            return_grant(&query, &mut reserver);
-            let _ = events.send(Event::Finished(serial, outcome, output.last_errors()));
+            let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
+            release_reservation(&query, &mut reserver);
+            let _ = events.send(Event::Finished(serial, outcome, output.last_stderr_lines()));
         });
         Ok(())
     }
 
-    fn handle_notice(&mut self, serial: u64, notice: &Notice) {
+    fn handle_notice(&mut self, serial: u64, notice: &JobNotice) {
         let Some(worker) = self.workers.get_mut(&serial) else { return };
         match notice {
-            Notice::Started if worker.leaving.is_none() => {
+            JobNotice::Started if worker.withdrawal_reason.is_none() => {
                 worker.joined_at = Some(clock::now());
-                self.started_on.insert(worker.host.id);
+                self.hosts_started_on.insert(worker.host.id);
                 let worker = worker.clone();
                 self.announce(&worker, WorkerChange::Joined);
             }
-            Notice::Leaving(reason) => self.mark_leaving(serial, *reason),
-            Notice::Overdue => {
+            JobNotice::Leaving(reason) => self.mark_leaving(serial, *reason),
+            JobNotice::Overdue => {
                 if self.monitor.check(worker.host.id, worker.joined_at.unwrap_or_else(clock::now)) != Liveness::Up {
                     worker.job.report_host_down();
                 }
@@ -175,7 +187,7 @@ impl<'a> Pool<'a> {
         }
     }
 
-    fn handle_worker_end(&mut self, serial: u64, outcome: Outcome, errors: &[String]) {
+    fn handle_worker_end(&mut self, serial: u64, outcome: JobOutcome, errors: &[String]) {
         if self.workers.values().any(Worker::is_stable) {
             self.backoff.record_command_success();
         }
@@ -184,17 +196,19 @@ impl<'a> Pool<'a> {
         if worker.is_stable() {
             self.backoff.record_host_success(host);
         }
-        match (outcome, worker.leaving) {
-            (outcome @ Outcome::StreamFailed(_), _) => {
+        match (outcome, worker.withdrawal_reason) {
+            (outcome @ JobOutcome::StreamFailed(_), _) => {
                 self.shut_down(JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec));
                 self.announce(&worker, WorkerChange::Left(WithdrawalReason::Shutdown));
             }
-            (Outcome::HostDown, _) => self.handle_loss(&worker, LossReason::Down),
-            (Outcome::TimedOut, _) if worker.joined_at.is_some() => self.handle_loss(&worker, LossReason::Timeout),
-            (Outcome::Disconnected, _) if worker.joined_at.is_some() => {
-                self.handle_loss(&worker, LossReason::Disconnected)
+            (JobOutcome::HostDown, _) => self.handle_lost_worker(&worker, LossReason::Down),
+            (JobOutcome::TimedOut, _) if worker.joined_at.is_some() => {
+                self.handle_lost_worker(&worker, LossReason::Timeout)
             }
-            (Outcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
+            (JobOutcome::Disconnected, _) if worker.joined_at.is_some() => {
+                self.handle_lost_worker(&worker, LossReason::Disconnected)
+            }
+            (JobOutcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
                 if matches!(reason, WithdrawalReason::Console | WithdrawalReason::Drained) {
                     self.backoff.postpone(now, host, GOSSIP_LAG);
                 }
@@ -203,10 +217,10 @@ impl<'a> Pool<'a> {
             (outcome, None) => {
                 // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
                 let is_host_fault = match outcome {
-                    Outcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)) => false,
+                    JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)) => false,
                     // If it started here before, the files have been removed.
-                    Outcome::Ended(JobEnd::NoDirectory(_) | JobEnd::NotFound | JobEnd::NotExecutable(_)) => {
-                        !self.started_on.contains(&host)
+                    JobOutcome::Ended(JobEnd::NoDirectory(_) | JobEnd::NotFound | JobEnd::NotExecutable(_)) => {
+                        !self.hosts_started_on.contains(&host)
                     }
                     _ => true,
                 };
@@ -220,14 +234,14 @@ impl<'a> Pool<'a> {
                 match start_failure {
                     Some(StartFailure::Temporary) => {}
                     Some(StartFailure::Refused) => {
-                        self.refused.extend(status.failure.clone().map(|failure| (host, failure)));
-                        let is_hopeless = self.started_on.is_empty() && self.workers.is_empty();
-                        if is_hopeless && self.refused.len() >= MAX_FAILED_LOGINS {
+                        self.login_refusals.extend(status.failure.clone().map(|failure| (host, failure)));
+                        let has_never_started = self.hosts_started_on.is_empty() && self.workers.is_empty();
+                        if has_never_started && self.login_refusals.len() >= MAX_FAILED_LOGINS {
                             self.shut_down(status);
                         }
                     }
-                    _ if !is_host_fault || self.started_on.is_empty() => {
-                        self.count_failure(worker.wave, status, errors)
+                    _ if !is_host_fault || self.hosts_started_on.is_empty() => {
+                        self.count_failure(worker.retry_round, status, errors)
                     }
                     _ => {}
                 }
@@ -236,7 +250,7 @@ impl<'a> Pool<'a> {
     }
 
     /// The worker may still be running, so its host gets no other until it must have ended.
-    fn handle_loss(&mut self, worker: &Worker, loss: LossReason) {
+    fn handle_lost_worker(&mut self, worker: &Worker, loss: LossReason) {
         self.backoff.record_host_failure(
             clock::now(),
             worker.host.id,
@@ -245,9 +259,9 @@ impl<'a> Pool<'a> {
         self.announce(worker, WorkerChange::Lost(loss));
     }
 
-    fn count_failure(&mut self, wave: u64, JobStatus { code, failure }: JobStatus, errors: &[String]) {
-        let oldest_wave = self.workers.values().map(|worker| worker.wave).min();
-        if !self.backoff.record_command_failure(clock::now(), wave, oldest_wave) {
+    fn count_failure(&mut self, retry_round: u64, JobStatus { code, failure }: JobStatus, errors: &[String]) {
+        let oldest_round = self.workers.values().map(|worker| worker.retry_round).min();
+        if !self.backoff.record_command_failure(clock::now(), retry_round, oldest_round) {
             return;
         }
         let mut failure = failure.unwrap_or_else(|| {
@@ -294,8 +308,8 @@ impl<'a> Pool<'a> {
     }
 
     fn mark_leaving(&mut self, serial: u64, reason: WithdrawalReason) {
-        if let Some(worker) = self.workers.get_mut(&serial).filter(|worker| worker.leaving.is_none()) {
-            worker.leaving = Some(reason);
+        if let Some(worker) = self.workers.get_mut(&serial).filter(|worker| worker.withdrawal_reason.is_none()) {
+            worker.withdrawal_reason = Some(reason);
             let worker = worker.clone();
             self.announce(&worker, WorkerChange::Leaving(reason));
         }
@@ -319,7 +333,7 @@ fn connect(query: &HostQuery) -> Option<Client> {
 }
 
 /// Has no effect on a grant that a holder took over. If the daemon is down, the grant expires instead.
-fn return_grant(query: &HostQuery, reserver: &mut Reserver) {
+fn release_reservation(query: &HostQuery, reserver: &mut ReservationRequester) {
     if let Some(mut client) = connect(query) {
         reserver.cancel(&mut client, |_| true);
     }

@@ -8,30 +8,30 @@ use crossbeam::channel::{Receiver, Sender};
 use super::Event;
 use super::backoff::Backoff;
 use crate::cli::exit::{Exit, Failure};
-use crate::facts::Presence;
+use crate::facts::UserPresence;
 use crate::launch::launcher::{Connection, Launcher};
-use crate::launch::reserve::Reserver;
+use crate::launch::reserve::ReservationRequester;
 use crate::model::NodeId;
 use crate::os::clock;
-use crate::scheduler::placement::{Exclusion, Ranking};
+use crate::scheduler::placement::{ExclusionReason, Ranking};
 
 /// The pool's needs. They can change during a search.
 #[derive(Default)]
-pub(super) struct Demand {
+pub(super) struct WorkerDemand {
     pub target: usize,
     /// Workers that are starting or running.
     pub active: usize,
     /// Includes the hosts of workers that are leaving.
-    pub occupied: BTreeSet<NodeId>,
+    pub occupied_hosts: BTreeSet<NodeId>,
     pub backoff: Backoff,
     /// The hosts that have refused the login, with the errors. They are not tried again.
-    pub refused: BTreeMap<NodeId, Failure>,
+    pub login_refusals: BTreeMap<NodeId, Failure>,
     /// Whether the command has started on any host.
     pub has_started: bool,
 }
 
 pub(super) enum SearchResult {
-    Host(Box<(Connection, Reserver)>),
+    Host(Box<(Connection, ReservationRequester)>),
     NotNeeded,
     Failed(Failure),
 }
@@ -39,8 +39,8 @@ pub(super) enum SearchResult {
 /// Answers each request with one [`Event::SearchDone`].
 pub(super) fn serve(
     mut launcher: Launcher<'_>,
-    mut reserver: Reserver,
-    demand: &Mutex<Demand>,
+    mut reserver: ReservationRequester,
+    demand: &Mutex<WorkerDemand>,
     requests: &Receiver<()>,
     events: &Sender<Event>,
 ) {
@@ -48,7 +48,7 @@ pub(super) fn serve(
         let result = launcher.connect_among(&mut reserver, |ranking| {
             demand.lock().expect("a panic ends the process").filter_ranking(ranking)
         });
-        let next_reserver = reserver.successor();
+        let next_reserver = reserver.next_requester();
         let search_result = match result {
             Ok(mut connections) => {
                 // `--min` applies only until the first worker starts.
@@ -63,26 +63,26 @@ pub(super) fn serve(
     }
 }
 
-impl Demand {
+impl WorkerDemand {
     /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search.
     fn filter_ranking(&self, ranking: &mut Ranking<'_>) -> Result<(), Failure> {
-        let (Self { target, active, occupied, backoff, refused, has_started }, now) = (self, clock::now());
+        let (Self { target, active, occupied_hosts, backoff, login_refusals, has_started }, now) = (self, clock::now());
         if active >= target {
             return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
         }
-        ranking.exclude(&Exclusion::ConsoleInUse, |host| {
-            Presence::from_host(host).is_some_and(|presence| presence.console)
+        ranking.exclude(&ExclusionReason::ConsoleInUse, |host| {
+            UserPresence::from_host(host).is_some_and(|presence| presence.console)
         });
-        if ranking.eligible.is_empty() && occupied.is_empty() {
+        if ranking.eligible.is_empty() && occupied_hosts.is_empty() {
             // The launcher explains why the hosts are excluded.
             return Ok(());
         }
-        let refusal = ranking.eligible.iter().find_map(|ranked| refused.get(&ranked.host.id));
-        ranking.eligible.retain(|ranked| !refused.contains_key(&ranked.host.id));
+        let refusal = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
+        ranking.eligible.retain(|ranked| !login_refusals.contains_key(&ranked.host.id));
         if let Some(failure) = refusal.filter(|_| ranking.eligible.is_empty() && !has_started) {
             return Err(failure.clone());
         }
-        ranking.eligible.retain(|ranked| !occupied.contains(&ranked.host.id));
+        ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
         let obstacle = if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
         ranking.eligible.retain(|ranked| backoff.allows(now, ranked.host.id));
         ranking.eligible.sort_by_key(|ranked| backoff.failures(now, ranked.host.id));

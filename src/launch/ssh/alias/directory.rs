@@ -13,7 +13,7 @@ use crate::model::HostName;
 const DROP_IN_EXTENSION: &str = "conf";
 
 /// The subdirectory for picks that ssh has read.
-pub(super) const USED_PICKS_DIR: &str = "read";
+pub(super) const USED_CHOICES_DIR: &str = "read";
 
 /// The user's `~/.ssh`.
 #[derive(Clone, Debug)]
@@ -50,13 +50,13 @@ impl SshDirectory {
         self.0.join("peermon")
     }
 
-    pub fn picks_dir(&self) -> PathBuf {
+    pub fn host_choices_dir(&self) -> PathBuf {
         self.peermon_dir().join("picks")
     }
 
     /// Used picks move here, so that other ssh processes need not evaluate them.
-    pub fn used_picks_dir(&self) -> PathBuf {
-        self.picks_dir().join(USED_PICKS_DIR)
+    pub fn used_choices_dir(&self) -> PathBuf {
+        self.host_choices_dir().join(USED_CHOICES_DIR)
     }
 
     /// The drop-in file of an alias.
@@ -75,18 +75,21 @@ impl SshDirectory {
             .collect()
     }
 
-    pub fn all_picks(&self) -> Vec<PathBuf> {
-        files_in(&self.picks_dir()).chain(files_in(&self.used_picks_dir())).filter(|path| !path.is_dir()).collect()
+    pub fn all_choice_files(&self) -> Vec<PathBuf> {
+        files_in(&self.host_choices_dir())
+            .chain(files_in(&self.used_choices_dir()))
+            .filter(|path| !path.is_dir())
+            .collect()
     }
 
     /// Creates missing directories with mode 0700.
     pub fn create(&self) -> Result<(), Failure> {
-        self.create_each(&[&self.0, &self.peermon_dir(), &self.picks_dir()])
+        self.create_each(&[&self.0, &self.peermon_dir(), &self.host_choices_dir()])
     }
 
     /// Also creates the directory for used picks.
-    pub fn create_for_picks(&self) -> Result<(), Failure> {
-        self.create_each(&[&self.0, &self.peermon_dir(), &self.picks_dir(), &self.used_picks_dir()])
+    pub fn create_choice_dirs(&self) -> Result<(), Failure> {
+        self.create_each(&[&self.0, &self.peermon_dir(), &self.host_choices_dir(), &self.used_choices_dir()])
     }
 
     fn create_each(&self, dirs: &[&PathBuf]) -> Result<(), Failure> {
@@ -102,8 +105,8 @@ impl SshDirectory {
     }
 
     /// Removes peermon's subdirectories.
-    pub fn remove_empty(&self) {
-        for directory in [self.used_picks_dir(), self.picks_dir(), self.peermon_dir()] {
+    pub fn remove_empty_dirs(&self) {
+        for directory in [self.used_choices_dir(), self.host_choices_dir(), self.peermon_dir()] {
             // A directory that contains other files stays.
             let _ = fs::remove_dir(directory);
         }
@@ -130,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rejects_special_characters() {
+    fn paths_with_ssh_special_characters_are_rejected() {
         for text in ["/home/ada/.local/bin/peermon", "/mnt/home of ada/peermon", "--exclude=node1,node2", "ä"] {
             assert_eq!(ssh_safe_path(Path::new(text)).unwrap(), text);
         }

@@ -36,7 +36,7 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     let drop_in = directory.drop_in_path(&args.name);
     let text = drop_in_text(&directory, args)?;
     if fs::read(&drop_in).ok().as_deref() != Some(text.as_bytes()) {
-        replace_private(&drop_in, text.as_bytes()).map_err(|error| write_failure(&drop_in, &error))?;
+        replace_private_file(&drop_in, text.as_bytes()).map_err(|error| write_failure(&drop_in, &error))?;
     }
     // ssh refuses every connection if an included file is group-writable, as earlier releases left it under umask 002.
     for path in directory.drop_ins() {
@@ -50,10 +50,10 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     }
     if !old.is_empty() {
         let backup = directory.backup_path();
-        replace_private(&backup, &old).map_err(|error| write_failure(&backup, &error))?;
+        replace_private_file(&backup, &old).map_err(|error| write_failure(&backup, &error))?;
     }
     let new = [line.as_bytes(), b"\n", &old].concat();
-    replace_private(&config, &new).map_err(|error| write_failure(&config, &error))?;
+    replace_private_file(&config, &new).map_err(|error| write_failure(&config, &error))?;
     Ok(Exit::Success)
 }
 
@@ -89,7 +89,7 @@ fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String,
     for arg in env::args_os().skip(3) {
         command.push(format!("'{}'", ssh_safe_path(Path::new(&arg))?));
     }
-    let (name, picks) = (&args.name, directory.picks_dir());
+    let (name, picks) = (&args.name, directory.host_choices_dir());
     let picks = ssh_safe_path(&picks)?;
     Ok(format!(
         "# Written by peermon ssh-config install. Undo with peermon ssh-config remove.\n\
@@ -126,10 +126,10 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
         remove_if_exists(path)?;
     }
     if remaining == 0 {
-        for pick in directory.all_picks() {
+        for pick in directory.all_choice_files() {
             remove_if_exists(&pick)?;
         }
-        directory.remove_empty();
+        directory.remove_empty_dirs();
     }
     Ok(Exit::Success)
 }
@@ -168,7 +168,7 @@ fn read_or_empty(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 /// Like [`new_file::replace`], but a new file gets mode 0600.
-fn replace_private(path: &Path, text: &[u8]) -> io::Result<()> {
+fn replace_private_file(path: &Path, text: &[u8]) -> io::Result<()> {
     match fs::exists(path) {
         Ok(true) => {}
         Ok(false) | Err(_) if path.is_symlink() => {}

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::directory::{SshDirectory, USED_PICKS_DIR, ssh_safe_path};
+use super::directory::{SshDirectory, USED_CHOICES_DIR, ssh_safe_path};
 use super::options::AliasOptions;
 use super::write_failure;
 use crate::cli::console::Console;
@@ -17,9 +17,9 @@ use crate::cli::host_query::HostQuery;
 use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::{ProbeResults, is_probing_enabled, report_retry};
 use crate::launch::ssh::effective::EffectiveConfig;
-use crate::launch::ssh::handover::Handover;
+use crate::launch::ssh::handover::SocketHandover;
 use crate::launch::ssh::route::address_of;
-use crate::launch::ssh::sticky::{Chooser, lease};
+use crate::launch::ssh::sticky::{HostChooser, lease};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
 use crate::os::net::probe::{self, ProbeTarget};
@@ -32,10 +32,10 @@ const RECURSION_GUARD_VAR: &str = "PEERMON_SSH_CONFIG_INNER";
 
 /// Another machine's picks are removed at this age. A pick is normally read within milliseconds, and each leftover
 /// slows every ssh.
-const MAX_REMOTE_PICK_AGE: Duration = Duration::from_secs(5);
+const MAX_REMOTE_CHOICE_FILE_AGE: Duration = Duration::from_secs(5);
 
 /// Local picks get longer, because those of dead processes are removed anyway and a busy host can be slow.
-const MAX_LOCAL_PICK_AGE: Duration = Duration::from_secs(60);
+const MAX_LOCAL_CHOICE_FILE_AGE: Duration = Duration::from_secs(60);
 
 /// The options of ssh(1) that take a value.
 const OPTIONS_WITH_VALUE: &[u8] = b"BbcDEeFIiJLlmOoPpQRSWw";
@@ -45,13 +45,13 @@ pub(crate) fn run(args: &AliasOptions, directory: &Path, console: &Console) -> R
     if env::var_os(RECURSION_GUARD_VAR).is_some() {
         return Ok(Exit::Failed);
     }
-    write_pick(args, &SshDirectory::new(directory.to_owned()), console).map_err(|failure| {
+    write_host_choice_file(args, &SshDirectory::new(directory.to_owned()), console).map_err(|failure| {
         let message = format!("{}; ssh will use the literal host name {}", failure.message, args.name);
         Failure { message, ..failure }
     })
 }
 
-fn write_pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Result<Exit, Failure> {
+fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Result<Exit, Failure> {
     let (parent, realm) = Parent::current().and_then(|parent| Ok((parent, pid_namespace_id()?))).map_err(|error| {
         let message = format!("cannot identify the calling ssh ({error})");
         Failure::new(Exit::Failed, message, "use 'smarterSSH --print' to see the chosen host")
@@ -61,31 +61,34 @@ fn write_pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) 
         return Ok(Exit::Failed);
     };
     let name = format!("{}:{realm}:{}", args.name, parent.identity);
-    let path = directory.picks_dir().join(&name);
+    let path = directory.host_choices_dir().join(&name);
     // ssh reads its configuration twice with CanonicalizeHostname.
-    if path.exists() || fs::rename(directory.used_picks_dir().join(&name), &path).is_ok() {
+    if path.exists() || fs::rename(directory.used_choices_dir().join(&name), &path).is_ok() {
         return Ok(Exit::Success);
     }
-    remove_orphaned_picks(directory, &realm);
+    remove_orphaned_choice_files(directory, &realm);
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let mut chooser =
-        if args.sticky { Chooser::sticky(&query, &args.choose, console) } else { Chooser::stateless(&query, console) };
-    chooser.counts_as_pending = !args.no_pending;
+    let mut chooser = if args.sticky {
+        HostChooser::sticky(&query, &args.choose, console)
+    } else {
+        HostChooser::stateless(&query, console)
+    };
+    chooser.adds_pending_load = !args.no_pending;
     let will_connect = !does_not_connect(&parent.arguments);
     let destination = chooser.choose(args.num, |candidates| {
         if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
             return probe_candidates(&ssh, &parent, candidates, args.sticky, console);
         }
         let host = candidates[0].clone();
-        let has_master = will_connect && effective_config(&ssh, &parent, Some(&host)).has_master;
+        let has_master = will_connect && effective_config(&ssh, &parent, Some(&host)).has_control_master;
         Ok(Destination { address: host.address, host, handover_options: Vec::new(), has_master, socket_inode: None })
     })?;
-    directory.create_for_picks()?;
-    let text = pick_text(args, &destination, parent.identity, &path)?;
+    directory.create_choice_dirs()?;
+    let text = choice_file_text(args, &destination, parent.identity, &path)?;
     atomic_file::write_unsynced(&path, &text).map_err(|error| write_failure(&path, &error))?;
-    remove_expired_picks(directory, &realm, &path);
+    remove_expired_choice_files(directory, &realm, &path);
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
-    let is_ignored = destination.has_master && effective_config(&ssh, &parent, None).has_master;
+    let is_ignored = destination.has_master && effective_config(&ssh, &parent, None).has_control_master;
     if will_connect
         && !is_ignored
         && let Some(lease) = chooser.commit(&destination.host)
@@ -116,7 +119,7 @@ fn probe_candidates(
     is_sticky: bool,
     console: &Console,
 ) -> Result<Destination, Failure> {
-    let handover = Handover::prepare();
+    let handover = SocketHandover::prepare();
     let mut routes: Vec<Option<(IpAddr, EffectiveConfig)>> = vec![None; candidates.len()];
     let target = |index: usize| {
         let host = candidates[index];
@@ -131,7 +134,7 @@ fn probe_candidates(
         target
     };
     let outcome = if is_sticky {
-        banner::first_with_banner(candidates, target, console)
+        banner::first_host_with_ssh_banner(candidates, target, console)
     } else {
         probe::find_first_responsive(candidates.len(), target, |results| report_retry(candidates, results, console))
     };
@@ -148,7 +151,7 @@ fn probe_candidates(
         host: candidates[chosen].clone(),
         address,
         handover_options,
-        has_master: effective.has_master,
+        has_master: effective.has_control_master,
         socket_inode,
     })
 }
@@ -212,7 +215,7 @@ fn does_not_connect(arguments: &[OsString]) -> bool {
 
 /// The pick matches only the ssh process `owner`, and moves itself away once read. It uses `sh` because the user's
 /// shell is unknown.
-fn pick_text(
+fn choice_file_text(
     args: &AliasOptions,
     destination: &Destination,
     owner: ProcessIdentity,
@@ -222,7 +225,7 @@ fn pick_text(
     let directory = ssh_safe_path(directory)?;
     let owner_check = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {owner} || exit 1");
     // The path can contain spaces.
-    let move_to_used = format!("IFS=; cd $0 && mv {name} {USED_PICKS_DIR}; true");
+    let move_to_used = format!("IFS=; cd $0 && mv {name} {USED_CHOICES_DIR}; true");
     let mut text = format!(
         "Match originalhost {} exec \"exec sh -c '{owner_check}; {move_to_used}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
         args.name, destination.address, destination.host.name
@@ -234,8 +237,8 @@ fn pick_text(
 }
 
 /// Removes the picks of local processes that have ended. Temporary files, which start with a dot, expire by age.
-fn remove_orphaned_picks(directory: &SshDirectory, realm: &str) {
-    for pick in directory.all_picks() {
+fn remove_orphaned_choice_files(directory: &SshDirectory, realm: &str) {
+    for pick in directory.all_choice_files() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
         if name.starts_with('.') {
             continue;
@@ -251,13 +254,13 @@ fn remove_orphaned_picks(directory: &SshDirectory, realm: &str) {
 }
 
 /// Compares file times only, because hosts that share a home have different clocks.
-fn remove_expired_picks(directory: &SshDirectory, realm: &str, newest: &Path) {
+fn remove_expired_choice_files(directory: &SshDirectory, realm: &str, newest: &Path) {
     let modified_time = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
     let Some(now) = modified_time(newest) else { return };
-    for pick in directory.all_picks() {
+    for pick in directory.all_choice_files() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
         let is_local = name.split(':').nth(1) == Some(realm);
-        let max_age = if is_local { MAX_LOCAL_PICK_AGE } else { MAX_REMOTE_PICK_AGE };
+        let max_age = if is_local { MAX_LOCAL_CHOICE_FILE_AGE } else { MAX_REMOTE_CHOICE_FILE_AGE };
         let is_old = |time| now.duration_since(time).is_ok_and(|age| age > max_age);
         if modified_time(&pick).is_some_and(is_old) {
             let _ = fs::remove_file(pick);
@@ -270,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn recognises_ssh() {
+    fn parent_process_is_recognised_as_ssh_by_name() {
         let ssh = |program: Option<&str>, name: &str| {
             let program = program.map(PathBuf::from);
             parent_ssh_path(&Parent {
@@ -297,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn detects_options_that_do_not_connect() {
+    fn detects_ssh_options_that_open_no_connection() {
         let split_args = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
         for line in [
             "-G lab",

@@ -10,16 +10,16 @@ use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::ProbeResults;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::route::{LOOKUP_TIMEOUT, address_of};
-use crate::launch::ssh::sticky::Chooser;
+use crate::launch::ssh::sticky::HostChooser;
 use crate::model::HostView;
 use crate::os::net::probe::{ProbeResult, ProbeTarget};
-use crate::os::net::resolver::Lookup;
+use crate::os::net::resolver::PendingNameLookups;
 
 /// Returns when the connection has ended.
 pub(crate) fn run(options: &GatewayOptions, force_reselect: bool, console: &Console) -> Result<Exit, Failure> {
     let query = options.host_query(console)?;
     options.print_gpu_notice(console);
-    let mut chooser = Chooser::sticky(&query, &options.choose, console);
+    let mut chooser = HostChooser::sticky(&query, &options.choose, console);
     chooser.force_reselect = force_reselect;
     let connected = chooser.choose(None, |hosts| connect_to_first(options, &query, hosts, console));
     let (host, connection) = connected.map_err(|failure| options.add_port_hint(failure))?;
@@ -48,7 +48,7 @@ fn connect_to_first(
         }
         ProbeTarget::Addresses(addresses.into_iter().map(|address| SocketAddr::new(address, effective.port)).collect())
     };
-    let outcome = banner::first_with_banner(candidates, target, console);
+    let outcome = banner::first_host_with_ssh_banner(candidates, target, console);
     let chosen = ProbeResults { candidates, ports, results: &outcome.results }.chosen_index(console).map_err(
         |mut failure| {
             if !outcome.results.iter().any(|result| matches!(result, ProbeResult::Closed(_))) {
@@ -63,7 +63,8 @@ fn connect_to_first(
 /// The addresses of a configured `HostName` if it resolves, otherwise the advertised address.
 fn resolve_addresses(host: &HostView, effective: &EffectiveConfig) -> Vec<IpAddr> {
     let configured_name = effective.hostname.as_ref().filter(|name| !name.eq_ignore_ascii_case(host.name.as_str()));
-    let mut addresses = configured_name.map(|name| Lookup::start([name]).addresses(LOOKUP_TIMEOUT)).unwrap_or_default();
+    let mut addresses =
+        configured_name.map(|name| PendingNameLookups::start([name]).addresses(LOOKUP_TIMEOUT)).unwrap_or_default();
     addresses.retain(|address| effective.family.contains(address));
     if addresses.is_empty() {
         addresses.extend(address_of(host, effective.family));

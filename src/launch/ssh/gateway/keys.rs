@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::GatewayOptions;
-use super::known_hosts::{self, Entry, Role};
+use super::known_hosts::{self, KeyRole, KnownHostsEntry};
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold;
+use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
 use crate::launch::ssh::effective::{EffectiveConfig, SSH_PORT};
 use crate::model::{HostName, HostView};
@@ -18,41 +18,41 @@ use crate::model::{HostName, HostView};
 /// Prints the known-hosts lines, then fails if a host has none.
 pub(crate) fn print(alias: &HostName, options: &GatewayOptions, console: &Console) -> Result<Exit, Failure> {
     let query = options.host_query(console)?;
-    let mut table = query.fetch_and_warn(console).map_err(|failure| options.add_port_hint(failure))?.table;
-    down_hosts::add(&query, &mut table);
+    let mut table = query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?.table;
+    down_hosts::append_expired_hosts(&query, &mut table);
     let hosts = possible_hosts(options, &query, &table)?;
     let revoked = revocations(&hosts, console)?;
-    let mut hosts_by_key: BTreeMap<Entry, Vec<&str>> = BTreeMap::new();
+    let mut hosts_by_key: BTreeMap<KnownHostsEntry, Vec<&str>> = BTreeMap::new();
     let (mut missing, mut certificate_only) = (Vec::new(), Vec::new());
     for (name, effective) in &hosts {
         let mut entries = known_host_entries(name, effective)?;
         entries.retain(|entry| !revoked.contains(&entry.key));
         if entries.is_empty() {
             missing.push(*name);
-        } else if entries.iter().all(|entry| entry.role == Role::Authority) {
+        } else if entries.iter().all(|entry| entry.role == KeyRole::Authority) {
             certificate_only.push(*name);
         }
         entries.into_iter().for_each(|entry| hosts_by_key.entry(entry).or_default().push(name));
     }
     let exit = if hosts_by_key.is_empty() { Exit::Failed } else { Exit::Partial };
-    hosts_by_key.extend(revoked.into_iter().map(|key| (Entry { role: Role::Revoked, key }, Vec::new())));
-    let line = |(Entry { role, key }, names): (Entry, Vec<&str>)| match role {
-        Role::Host => format!("{alias} {key} {}\n", fold(names)),
-        Role::Authority => format!("@cert-authority {alias} {key}\n"),
-        Role::Revoked => format!("@revoked * {key}\n"),
+    hosts_by_key.extend(revoked.into_iter().map(|key| (KnownHostsEntry { role: KeyRole::Revoked, key }, Vec::new())));
+    let line = |(KnownHostsEntry { role, key }, names): (KnownHostsEntry, Vec<&str>)| match role {
+        KeyRole::Host => format!("{alias} {key} {}\n", fold_host_names(names)),
+        KeyRole::Authority => format!("@cert-authority {alias} {key}\n"),
+        KeyRole::Revoked => format!("@revoked * {key}\n"),
     };
     console.print(&hosts_by_key.into_iter().map(line).collect::<String>())?;
     if !certificate_only.is_empty() {
         console.info(format_args!(
             "the host certificates of {} must list '{alias}' as a principal",
-            fold(certificate_only)
+            fold_host_names(certificate_only)
         ));
     }
     if missing.is_empty() {
         return Ok(Exit::Success);
     }
     let hint = "verify each key by running 'ssh HOST' on the gateway, or add --exclude here and to 'ssh-config print'";
-    Err(Failure::new(exit, format_args!("no trusted host key for {}", fold(missing)), hint))
+    Err(Failure::new(exit, format_args!("no trusted host key for {}", fold_host_names(missing)), hint))
 }
 
 /// The hosts that `connect` could choose now or later, with their ssh configuration.
@@ -65,7 +65,10 @@ fn possible_hosts<'t>(
     let is_trusted =
         |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
     let mut hosts = BTreeMap::new();
-    for host in table.hosts.iter().filter(|host| !host.collector && is_trusted(host) && query.could_match(host, table))
+    for host in table
+        .hosts
+        .iter()
+        .filter(|host| !host.collector && is_trusted(host) && query.could_become_eligible(host, table))
     {
         let effective = options.effective_config(query, host);
         if effective.hostname.is_none() {
@@ -99,7 +102,7 @@ fn revocations(hosts: &BTreeMap<&str, EffectiveConfig>, console: &Console) -> Re
 
 /// Looks a host up as ssh does: with its port, then without. The last resort is the advertised name, which peermon's
 /// own commands use as `HostKeyAlias`.
-fn known_host_entries(name: &str, effective: &EffectiveConfig) -> Result<BTreeSet<Entry>, Failure> {
+fn known_host_entries(name: &str, effective: &EffectiveConfig) -> Result<BTreeSet<KnownHostsEntry>, Failure> {
     let hostname = effective.hostname.as_deref().unwrap_or(name);
     let mut lookups = match &effective.key_alias {
         Some(alias) => vec![alias.clone()],
@@ -112,7 +115,7 @@ fn known_host_entries(name: &str, effective: &EffectiveConfig) -> Result<BTreeSe
         for file in effective.known_hosts.iter().filter(|file| file.exists()) {
             entries.extend(known_hosts::find(file, &lookup.to_ascii_lowercase())?);
         }
-        if entries.iter().any(|entry| entry.role == Role::Host) {
+        if entries.iter().any(|entry| entry.role == KeyRole::Host) {
             break;
         }
     }

@@ -8,7 +8,7 @@ use crate::cli::exit::{Exit, Failure};
 
 /// What a line says about its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(super) enum KeyRole {
     Host,
     Authority,
     Revoked,
@@ -16,18 +16,18 @@ pub(super) enum Role {
 
 /// A line without its host names and comment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry {
-    pub role: Role,
+pub(super) struct KnownHostsEntry {
+    pub role: KeyRole,
     /// `TYPE BASE64`
     pub key: String,
 }
 
-impl Entry {
+impl KnownHostsEntry {
     fn parse(line: &str) -> Option<Self> {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["@cert-authority", _, kind, key, ..] => Some((Role::Authority, kind, key)),
-            ["@revoked", _, kind, key, ..] => Some((Role::Revoked, kind, key)),
-            [names, kind, key, ..] if !names.starts_with(['#', '@']) => Some((Role::Host, kind, key)),
+            ["@cert-authority", _, kind, key, ..] => Some((KeyRole::Authority, kind, key)),
+            ["@revoked", _, kind, key, ..] => Some((KeyRole::Revoked, kind, key)),
+            [names, kind, key, ..] if !names.starts_with(['#', '@']) => Some((KeyRole::Host, kind, key)),
             _ => None,
         }
         .map(|(role, kind, key)| Self { role, key: format!("{kind} {key}") })
@@ -35,7 +35,7 @@ impl Entry {
 }
 
 /// The entries of `file` that apply to `name`.
-pub(super) fn find(file: &Path, name: &str) -> Result<Vec<Entry>, Failure> {
+pub(super) fn find(file: &Path, name: &str) -> Result<Vec<KnownHostsEntry>, Failure> {
     let output = Command::new("ssh-keygen").args(["-F", name, "-f"]).arg(file).output().map_err(|error| {
         Failure::new(Exit::Failed, format_args!("cannot run ssh-keygen ({error})"), "install openssh-client")
     })?;
@@ -43,7 +43,7 @@ pub(super) fn find(file: &Path, name: &str) -> Result<Vec<Entry>, Failure> {
     if !matches!(output.status.code(), Some(0 | 1)) {
         return Err(read_failure(file, String::from_utf8_lossy(&output.stderr).trim()));
     }
-    Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(Entry::parse).collect())
+    Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(KnownHostsEntry::parse).collect())
 }
 
 /// The keys that `file` revokes for any name.
@@ -52,8 +52,8 @@ pub(super) fn revoked_keys(file: &Path) -> Result<Vec<String>, Failure> {
     let text = String::from_utf8_lossy(&bytes);
     Ok(text
         .lines()
-        .filter_map(Entry::parse)
-        .filter(|entry| entry.role == Role::Revoked)
+        .filter_map(KnownHostsEntry::parse)
+        .filter(|entry| entry.role == KeyRole::Revoked)
         .map(|entry| entry.key)
         .collect())
 }

@@ -69,7 +69,7 @@ pub(crate) fn print(
     }
     let query = alias::check_options(&options.choose, &options.client, console)?;
     // Finds a wrong port or a misspelt label now instead of at each login.
-    query.fetch_and_warn(console).map_err(|failure| options.add_port_hint(failure))?;
+    query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?;
     options.print_gpu_notice(console);
     let mut args = canonical_args::build(&options.choose, &query.daemon);
     args.extend(options.ssh_port.map(|port| format!("--ssh-port={port}")));

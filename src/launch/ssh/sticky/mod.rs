@@ -14,37 +14,37 @@ use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, report_placements};
-use crate::cli::render::names::Naming;
+use crate::cli::render::names::HostNamingMode;
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
 use crate::facts::drain_of;
 use crate::model::{HostState, HostView, NodeId, OptionalFacts};
 use crate::scheduler::placement::Policy;
 use lease::Lease;
-use store::{StickyRecord, Store};
+use store::{HostChoiceStore, SavedHostChoice};
 
 /// How long a host is kept after the last connection: a working day.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(8 * 3600);
 
 /// A daemon younger than this may not have heard of every host yet.
-const CONVERGENCE_SECONDS: u64 = 30;
+const GOSSIP_CONVERGENCE_SECONDS: u64 = 30;
 
 /// Chooses the host for one connection. While a sticky chooser exists, others with the same options wait.
-pub(crate) struct Chooser<'a> {
+pub(crate) struct HostChooser<'a> {
     query: &'a HostQuery,
     console: &'a Console,
-    store: Option<Store>,
+    store: Option<HostChoiceStore>,
     /// The stored choice, unless it has expired.
-    previous: Option<StickyRecord>,
+    previous: Option<SavedHostChoice>,
     /// Whether to rank the hosts even if the previous one is usable.
     pub force_reselect: bool,
-    pub counts_as_pending: bool,
+    pub adds_pending_load: bool,
 }
 
-impl<'a> Chooser<'a> {
+impl<'a> HostChooser<'a> {
     /// A chooser that neither reads nor stores a choice.
     pub fn stateless(query: &'a HostQuery, console: &'a Console) -> Self {
-        Self { query, console, store: None, previous: None, force_reselect: false, counts_as_pending: true }
+        Self { query, console, store: None, previous: None, force_reselect: false, adds_pending_load: true }
     }
 
     /// Loads the choice for these options. Storage errors are warnings, so that a user over quota can still log in.
@@ -72,7 +72,7 @@ impl<'a> Chooser<'a> {
     ) -> Result<T, Failure> {
         let Self { query, console, .. } = *self;
         let previous = self.previous.as_ref().filter(|_| !self.force_reselect);
-        let table = match (query.fetch_and_warn(console), previous) {
+        let table = match (query.fetch_and_print_warnings(console), previous) {
             (Err(failure), Some(record)) if failure.exit == Exit::NoDaemon && self.is_trusted(record) => {
                 console.warn(format_args!("{}; using your previous host {}", failure.message, record.name));
                 return try_connect(&[&placeholder_host(record)]);
@@ -80,10 +80,10 @@ impl<'a> Chooser<'a> {
             (reply, _) => reply?.table,
         };
         let mut ranking = query.rank(&table);
-        console.print_stderr(&query.explanation(&ranking, Naming::Names));
+        console.print_stderr(&query.explanation(&ranking, HostNamingMode::Names));
         let mut previous_failure = None;
         if let Some(record) = previous {
-            match self.check_previous(record, &table).map(|host| try_connect(&[&host])) {
+            match self.check_previous_host(record, &table).map(|host| try_connect(&[&host])) {
                 Ok(Ok(connected)) => return Ok(connected),
                 Ok(Err(failure)) => {
                     ranking.eligible.retain(|ranked| ranked.host.name != record.name);
@@ -101,14 +101,16 @@ impl<'a> Chooser<'a> {
 
     /// Returns the previous host, or the reason to leave it. While a connection is open, only the probe decides whether
     /// the host is down, because a stopped daemon does not end ssh sessions.
-    fn check_previous(&self, record: &StickyRecord, table: &HostTable) -> Result<HostView, &'static str> {
+    fn check_previous_host(&self, record: &SavedHostChoice, table: &HostTable) -> Result<HostView, &'static str> {
         if !self.is_trusted(record) {
             return Err("not listed in [ssh] names");
         }
         let same_name = table.hosts.iter().filter(|host| host.name == record.name);
         let has_open_connection = record.idle.is_none();
         match same_name.min_by_key(|host| (!host.state.is_available(), host.address != record.address)) {
-            None if has_open_connection || table.up_seconds < CONVERGENCE_SECONDS => Ok(placeholder_host(record)),
+            None if has_open_connection || table.up_seconds < GOSSIP_CONVERGENCE_SECONDS => {
+                Ok(placeholder_host(record))
+            }
             None => Err("down"),
             Some(host) if has_open_connection => Ok(host.clone()),
             Some(host) if matches!(host.state, HostState::Dead | HostState::Left) => Err("down"),
@@ -118,7 +120,7 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    fn is_trusted(&self, record: &StickyRecord) -> bool {
+    fn is_trusted(&self, record: &SavedHostChoice) -> bool {
         let names = self.query.settings.files.ssh.names.as_ref();
         names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&record.name)))
     }
@@ -128,7 +130,7 @@ impl<'a> Chooser<'a> {
         let is_new_host = self.previous.as_ref().is_none_or(|record| record.name != host.name);
         // Probing can outlast the daemon's deadline for the first connection.
         if is_new_host
-            && self.counts_as_pending
+            && self.adds_pending_load
             && let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment)
         {
             report_placements(&mut client, [(host, 1)]);
@@ -146,15 +148,18 @@ impl<'a> Chooser<'a> {
     }
 }
 
-fn open_store(query: &HostQuery, choose: &ChooseArgs) -> Result<Store, Failure> {
-    let directory = Store::directory(&query.settings.environment, &canonical_args::build(choose, &query.daemon))
-        .ok_or_else(|| Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path"))?;
-    Store::open(directory.clone())
+fn open_store(query: &HostQuery, choose: &ChooseArgs) -> Result<HostChoiceStore, Failure> {
+    let directory =
+        HostChoiceStore::directory(&query.settings.environment, &canonical_args::build(choose, &query.daemon))
+            .ok_or_else(|| {
+                Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path")
+            })?;
+    HostChoiceStore::open(directory.clone())
         .map_err(|error| Failure::new(Exit::Failed, format_args!("cannot use {} ({error})", directory.display()), ""))
 }
 
 /// `peermon ssh-config forget`: makes the next connection with these options choose again.
-pub(crate) fn forget(choose: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn forget_saved_host(choose: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Exit, Failure> {
     let store = open_store(&HostQuery::from_args(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?, choose)?;
     let path = store.host_file();
     fs::remove_file(&path).map(|()| Exit::Success).map_err(|error| match error.kind() {
@@ -167,7 +172,7 @@ pub(crate) fn forget(choose: &ChooseArgs, client: &ClientArgs, console: &Console
 }
 
 /// A row for a stored host that the daemon does not list.
-fn placeholder_host(record: &StickyRecord) -> HostView {
+fn placeholder_host(record: &SavedHostChoice) -> HostView {
     HostView {
         id: NodeId::derive(record.address, 0, 0),
         name: record.name.clone(),

@@ -26,7 +26,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A stored choice.
-pub(super) struct StickyRecord {
+pub(super) struct SavedHostChoice {
     pub name: HostName,
     pub address: IpAddr,
     /// The time since the last connection closed, or `None` while one is open.
@@ -34,12 +34,12 @@ pub(super) struct StickyRecord {
 }
 
 /// Exclusive access to one choice.
-pub(super) struct Store {
+pub(super) struct HostChoiceStore {
     directory: PathBuf,
     _lock: Lock,
 }
 
-impl Store {
+impl HostChoiceStore {
     /// The directory for the options in `args`.
     pub fn directory(environment: &Environment, args: &[String]) -> Option<PathBuf> {
         let hash: String = Sha256::digest(args.join("\0"))[..8].iter().map(|byte| format!("{byte:02x}")).collect();
@@ -76,7 +76,7 @@ impl Store {
         name.zip(address).ok_or_else(|| io::Error::other("expected a host name and an address"))
     }
 
-    pub fn read(&self) -> io::Result<Option<StickyRecord>> {
+    pub fn read(&self) -> io::Result<Option<SavedHostChoice>> {
         let (name, address) = match self.read_host() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             host => host?,
@@ -84,7 +84,7 @@ impl Store {
         let path = self.lease_file(&name);
         let is_closed = lock::try_acquire(&path)?.is_some();
         let idle = fs::metadata(&path)?.modified()?.elapsed().unwrap_or_default();
-        Ok(Some(StickyRecord { name, address, idle: is_closed.then_some(idle) }))
+        Ok(Some(SavedHostChoice { name, address, idle: is_closed.then_some(idle) }))
     }
 
     /// Stores `host` and registers one open connection to it.

@@ -42,7 +42,7 @@ impl Literal {
     }
 
     /// Stands in for a value that [`Literal::parse`] rejects, in a settings file that must still load.
-    pub fn unchecked(text: &str) -> Self {
+    pub fn from_unvalidated_text(text: &str) -> Self {
         Self { text: text.to_owned(), value: parse::number(text).map_or(Operand::Text, Operand::Number) }
     }
 
@@ -53,7 +53,7 @@ impl Literal {
 
 fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Result<Operand, ValueError> {
     let is_pattern = matches!(comparison, Comparison::Like | Comparison::Unlike);
-    let bytes = || size::memory(text).map(|bytes| Operand::Number(bytes as f64));
+    let bytes = || size::parse_memory(text).map(|bytes| Operand::Number(bytes as f64));
     let number =
         |number: Option<f64>| number.map(Operand::Number).ok_or_else(|| ValueError::expected(text, "a number"));
     let Some(field) = name.field() else {

@@ -25,7 +25,8 @@ pub use parse::FilterError;
 pub use sort::SortKey;
 
 /// Fields that do not change while a host runs.
-const FIXED_FIELDS: [&str; 7] = ["name", "address", "addresses", "port", "cores", memory_total::NAME, "labels"];
+const STATIC_HOST_FIELDS: [&str; 7] =
+    ["name", "address", "addresses", "port", "cores", memory_total::FIELD_NAME, "labels"];
 
 /// A parsed expression.
 #[derive(Clone, Debug, PartialEq)]
@@ -108,14 +109,14 @@ impl Filter {
 
     /// Whether `host` could match once it is idle. Only its name, labels, cores and total memory can rule that out.
     #[must_use]
-    pub fn could_match(&self, host: &HostView) -> bool {
+    pub fn could_match_when_idle(&self, host: &HostView) -> bool {
         self.expression.could_evaluate_to(true, host)
     }
 
     /// Whether only unavailable hosts can match, as with `state == drained`.
     #[must_use]
-    pub fn requires_unavailable(&self) -> bool {
-        self.expression.requires_unavailable()
+    pub fn matches_only_unavailable_hosts(&self) -> bool {
+        self.expression.matches_only_unavailable_hosts()
     }
 
     /// The first condition that `host` fails, with the host's value. Empty if the host matches.
@@ -199,22 +200,24 @@ impl Expression {
             Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_evaluate_to(target, host)),
             Self::Not(part) => part.could_evaluate_to(!target, host),
             Self::Compare(name, comparison @ (Comparison::Greater | Comparison::AtLeast), literal)
-                if target && name.is_field(memory_available::NAME) =>
+                if target && name.is_field(memory_available::FIELD_NAME) =>
             {
                 let total = |mib: u32| HostValue::Number((u64::from(mib) << 20) as f64, Unit::Bytes);
                 host.memory_total_mib.is_none_or(|mib| total(mib).compare(*comparison, literal) == Some(true))
             }
             Self::Truthy(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => {
-                !name.is_fixed() || name.resolve(host) == HostValue::Unknown || self.evaluate(host) == Some(target)
+                !name.is_static_field()
+                    || name.resolve(host) == HostValue::Unknown
+                    || self.evaluate(host) == Some(target)
             }
             Self::Gpus(_) => true,
         }
     }
 
-    fn requires_unavailable(&self) -> bool {
+    fn matches_only_unavailable_hosts(&self) -> bool {
         match self {
-            Self::All(parts) => parts.iter().any(Self::requires_unavailable),
-            Self::Any(parts) => parts.iter().all(Self::requires_unavailable),
+            Self::All(parts) => parts.iter().any(Self::matches_only_unavailable_hosts),
+            Self::Any(parts) => parts.iter().all(Self::matches_only_unavailable_hosts),
             Self::Compare(name, Comparison::Equal, literal) => name.is_field("state") && literal.is_unavailable_state(),
             Self::In(name, literals) => name.is_field("state") && literals.iter().all(Literal::is_unavailable_state),
             Self::Truthy(name) => name.is_field("drained") || name.is_field("collector"),
@@ -230,17 +233,20 @@ impl Expression {
 
     fn evaluate(&self, host: &HostView) -> Option<bool> {
         match self {
-            Self::All(parts) => fold_three_valued(parts.iter().map(|part| part.evaluate(host)), false),
-            Self::Any(parts) => fold_three_valued(parts.iter().map(|part| part.evaluate(host)), true),
+            Self::All(parts) => combine_three_valued_logic(parts.iter().map(|part| part.evaluate(host)), false),
+            Self::Any(parts) => combine_three_valued_logic(parts.iter().map(|part| part.evaluate(host)), true),
             Self::Not(part) => part.evaluate(host).map(|is_true| !is_true),
             Self::Truthy(name) => name.resolve(host).is_truthy(),
             Self::Has(name) => Some(name.resolve(host).is_known()),
             Self::Compare(name, comparison, literal) => name.resolve(host).compare(*comparison, literal),
             Self::In(name, literals) => {
                 let host_value = name.resolve(host);
-                fold_three_valued(literals.iter().map(|literal| host_value.compare(Comparison::Equal, literal)), true)
+                combine_three_valued_logic(
+                    literals.iter().map(|literal| host_value.compare(Comparison::Equal, literal)),
+                    true,
+                )
             }
-            Self::Gpus(request) => request.fits(host),
+            Self::Gpus(request) => request.is_satisfiable_on(host),
         }
     }
 
@@ -280,7 +286,7 @@ impl Expression {
 }
 
 /// Three-valued AND, or OR if `dominant` is true. One operand equal to `dominant` settles the result.
-fn fold_three_valued(parts: impl Iterator<Item = Option<bool>>, dominant: bool) -> Option<bool> {
+fn combine_three_valued_logic(parts: impl Iterator<Item = Option<bool>>, dominant: bool) -> Option<bool> {
     let mut result = Some(!dominant);
     for part in parts {
         match part {
@@ -304,8 +310,8 @@ impl Identifier {
         self.field().is_some_and(|field| field.name == name)
     }
 
-    fn is_fixed(&self) -> bool {
-        matches!(self, Self::Label(_) | Self::Bare(..)) || FIXED_FIELDS.iter().any(|name| self.is_field(name))
+    fn is_static_field(&self) -> bool {
+        matches!(self, Self::Label(_) | Self::Bare(..)) || STATIC_HOST_FIELDS.iter().any(|name| self.is_field(name))
     }
 
     fn resolve(&self, host: &HostView) -> HostValue {

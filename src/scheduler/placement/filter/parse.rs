@@ -8,8 +8,8 @@ use super::{Comparison, Expression, Filter, Identifier};
 use crate::facts::{Field, GpuRequest};
 
 /// Limits that bound the time and the stack that parsing needs.
-const LENGTH_MAX: usize = 512;
-const DEPTH_MAX: usize = 32;
+const EXPRESSION_LENGTH_MAX: usize = 512;
+const NESTING_DEPTH_MAX: usize = 32;
 
 /// Reserved words.
 const KEYWORDS: [&str; 4] = ["and", "or", "not", "in"];
@@ -67,8 +67,8 @@ impl FromStr for Filter {
     type Err = FilterError;
 
     fn from_str(text: &str) -> Result<Self, FilterError> {
-        let (filter, first_invalid) = Self::parse_lenient(text)?;
-        first_invalid.map_or(Ok(filter), Err)
+        let (filter, first_value_error) = Self::parse_lenient(text)?;
+        first_value_error.map_or(Ok(filter), Err)
     }
 }
 
@@ -76,18 +76,18 @@ impl Filter {
     /// Parses `text`, failing only on syntax errors. The first invalid value is returned alongside the filter, so that a
     /// settings file with one bad pool still loads.
     pub fn parse_lenient(text: &str) -> Result<(Self, Option<FilterError>), FilterError> {
-        if text.chars().count() > LENGTH_MAX {
+        if text.chars().count() > EXPRESSION_LENGTH_MAX {
             let prefix: String = text.chars().take(20).collect();
             return Err(FilterError::new(
                 &(prefix + "…"),
                 0,
-                format!("the expression is longer than {LENGTH_MAX} characters"),
+                format!("the expression is longer than {EXPRESSION_LENGTH_MAX} characters"),
             ));
         }
-        let mut parser = Parser { text, tokens: tokenize(text)?, position: 0, first_invalid: None };
+        let mut parser = Parser { text, tokens: tokenize(text)?, position: 0, first_value_error: None };
         let expression = parser.parse_or(0)?;
         match parser.tokens.get(parser.position) {
-            None => Ok((Self { expression, text: text.to_owned() }, parser.first_invalid)),
+            None => Ok((Self { expression, text: text.to_owned() }, parser.first_value_error)),
             Some(_) => Err(parser.error_here("expected && or ||")),
         }
     }
@@ -145,7 +145,7 @@ struct Parser<'a> {
     tokens: Vec<(usize, Token)>,
     position: usize,
     /// The first value that does not suit its field.
-    first_invalid: Option<FilterError>,
+    first_value_error: Option<FilterError>,
 }
 
 impl Parser<'_> {
@@ -170,7 +170,7 @@ impl Parser<'_> {
         while self.consume(&["||", "|", "or"]) {
             parts.push(self.parse_and(depth)?);
         }
-        Ok(single_or_joined(parts, Expression::Any))
+        Ok(join_if_multiple(parts, Expression::Any))
     }
 
     fn parse_and(&mut self, depth: usize) -> Result<Expression, FilterError> {
@@ -178,12 +178,12 @@ impl Parser<'_> {
         while self.consume(&["&&", "&", "and"]) {
             parts.push(self.parse_condition(depth)?);
         }
-        Ok(single_or_joined(parts, Expression::All))
+        Ok(join_if_multiple(parts, Expression::All))
     }
 
     fn parse_condition(&mut self, depth: usize) -> Result<Expression, FilterError> {
-        if depth >= DEPTH_MAX {
-            return Err(self.error_here(format!("the expression is nested more than {DEPTH_MAX} levels deep")));
+        if depth >= NESTING_DEPTH_MAX {
+            return Err(self.error_here(format!("the expression is nested more than {NESTING_DEPTH_MAX} levels deep")));
         }
         if self.consume(&["!", "not"]) {
             return Ok(Expression::Not(Box::new(self.parse_condition(depth + 1)?)));
@@ -201,7 +201,7 @@ impl Parser<'_> {
         self.position += 1;
         let function = word.to_ascii_lowercase();
         if ["has", "gpu"].contains(&function.as_str()) && self.consume(&["("]) {
-            let (start, argument) = self.parse_phrase(|_| function == "gpu")?;
+            let (start, argument) = self.parse_multiword_value(|_| function == "gpu")?;
             if !self.consume(&[")"]) {
                 return Err(self.error_here("expected ')'"));
             }
@@ -209,7 +209,7 @@ impl Parser<'_> {
                 return Ok(Expression::Has(parse_name(&argument, start)));
             }
             return Ok(argument.parse::<GpuRequest>().map(Expression::Gpus).unwrap_or_else(|error| {
-                self.record_invalid(start, &error);
+                self.record_value_error(start, &error);
                 Expression::Any(Vec::new())
             }));
         }
@@ -240,16 +240,16 @@ impl Parser<'_> {
     }
 
     fn parse_value(&mut self, name: &Identifier, comparison: Comparison) -> Result<Literal, FilterError> {
-        let (start, text) = self.parse_phrase(|words| parse_magnitude(words).is_some())?;
+        let (start, text) = self.parse_multiword_value(|words| parse_magnitude(words).is_some())?;
         Ok(Literal::parse(name, comparison, &text).unwrap_or_else(|error| {
-            self.record_invalid(start, &error);
-            Literal::unchecked(&text)
+            self.record_value_error(start, &error);
+            Literal::from_unvalidated_text(&text)
         }))
     }
 
     /// Consumes a quoted string, or the longest run of words that forms one value, as in `32 GiB`. Returns it with its
     /// position.
-    fn parse_phrase(&mut self, is_one_value: impl Fn(&str) -> bool) -> Result<(usize, String), FilterError> {
+    fn parse_multiword_value(&mut self, is_one_value: impl Fn(&str) -> bool) -> Result<(usize, String), FilterError> {
         let Some((start, Token::Word(first) | Token::Quoted(first))) = self.tokens.get(self.position).cloned() else {
             return Err(self.error_here("expected a value, such as 24G or \"B12\""));
         };
@@ -264,12 +264,12 @@ impl Parser<'_> {
         Ok((start, text))
     }
 
-    fn record_invalid(&mut self, start: usize, error: &impl ToString) {
-        self.first_invalid.get_or_insert_with(|| FilterError::new(self.text, start, error.to_string()));
+    fn record_value_error(&mut self, start: usize, error: &impl ToString) {
+        self.first_value_error.get_or_insert_with(|| FilterError::new(self.text, start, error.to_string()));
     }
 }
 
-fn single_or_joined(mut parts: Vec<Expression>, join: fn(Vec<Expression>) -> Expression) -> Expression {
+fn join_if_multiple(mut parts: Vec<Expression>, join: fn(Vec<Expression>) -> Expression) -> Expression {
     if parts.len() == 1 { parts.remove(0) } else { join(parts) }
 }
 

@@ -3,15 +3,18 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::facts::{DiskSpace, HostFacts, HostFlags, Presence, TMP, add_custom_facts};
+use crate::facts::{DiskSpace, HostFacts, HostFlags, TMP_DIR_NAME, UserPresence, add_custom_facts};
 use crate::model::{HostState, NodeId};
 
 /// A host without GPUs that has a label, a console user and custom facts.
 fn host() -> HostView {
     let mut facts = HostFacts::default();
-    Presence { users: 2, console: true, is_avoided: true }.add_to(&mut facts, &["ada".to_owned(), "bob".to_owned()]);
-    HostFlags { reports_users: true, has_no_gpus: true, needs_reboot: None, ..HostFlags::default() }.add_to(&mut facts);
-    DiskSpace { swap_used: Some(0), free: vec![(TMP, Some(1 << 40)), ("scratch", Some(1 << 41))] }.add_to(&mut facts);
+    UserPresence { users: 2, console: true, should_avoid_host: true }
+        .add_to_facts(&mut facts, &["ada".to_owned(), "bob".to_owned()]);
+    HostFlags { reports_users: true, has_no_gpus: true, needs_reboot: None, ..HostFlags::default() }
+        .add_to_facts(&mut facts);
+    DiskSpace { swap_used: Some(0), free: vec![(TMP_DIR_NAME, Some(1 << 40)), ("scratch", Some(1 << 41))] }
+        .add_to_facts(&mut facts);
     add_custom_facts(
         &["licences=3", "site=north wing", "os=22.04", "ok=false", "disk=1G", "backup=2h"]
             .map(|line| line.parse().unwrap()),
@@ -47,7 +50,7 @@ fn evaluate(text: &str) -> Option<bool> {
 }
 
 #[test]
-fn true_expressions_match() {
+fn host_matches_expressions_that_are_true_for_it() {
     for text in [
         "load < 3 && cores >= 8",
         "load1 == 2.5",
@@ -157,7 +160,7 @@ fn parse_errors_point_at_the_position() {
 }
 
 #[test]
-fn detects_unknown_names() {
+fn unknown_field_names_in_filter_are_detected() {
     let unknown_name = |text: &str| {
         text.parse::<Filter>()
             .unwrap()
@@ -208,9 +211,9 @@ fn globs_follow_shell_rules() {
 }
 
 #[test]
-fn only_fixed_fields_rule_a_host_out() {
+fn only_static_fields_exclude_a_host_permanently() {
     let host = HostView { memory_total_mib: Some(32 << 10), ..host() };
-    let could_match = |text: &str| text.parse::<Filter>().unwrap().could_match(&host);
+    let could_match = |text: &str| text.parse::<Filter>().unwrap().could_match_when_idle(&host);
     for text in ["load < 1", "mem > 30G", "cores > 8 || !console", "!(room == B12 && load > 1)"] {
         assert!(could_match(text), "{text}");
     }
@@ -231,7 +234,7 @@ fn names() -> impl Strategy<Value = Identifier> {
 fn expressions() -> impl Strategy<Value = Expression> {
     let literal = prop_oneof!["[a-z0-9]{1,4}", "[0-9]{1,2}G?", "[ -~]{0,6}"];
     let parse_literal = |name: &Identifier, operator, text: &str| {
-        Literal::parse(name, operator, text).unwrap_or_else(|_| Literal::unchecked(text))
+        Literal::parse(name, operator, text).unwrap_or_else(|_| Literal::from_unvalidated_text(text))
     };
     let comparison = prop::sample::select(&Comparison::OPERATORS[..]).prop_map(|(comparison, _)| comparison);
     let leaf = prop_oneof![
@@ -278,7 +281,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn display_and_parse_round_trip(expression in expressions()) {
+    fn displayed_filter_parses_to_same_expression(expression in expressions()) {
         let text = expression.to_string();
         prop_assume!(text.chars().count() <= 512);
         let (reparsed, _) = Filter::parse_lenient(&text).unwrap_or_else(|error| panic!("{error}"));
@@ -289,7 +292,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_input_does_not_panic(text in "[ -~]{0,60}|[a-z(!&|<=~\"]{0,40}|\\PC{0,20}") {
+    fn filter_parser_never_panics(text in "[ -~]{0,60}|[a-z(!&|<=~\"]{0,40}|\\PC{0,20}") {
         if let Ok(filter) = text.parse::<Filter>() {
             let _ = (filter.evaluate(&host()), filter.explain_mismatch(&host()), filter.to_string());
         }

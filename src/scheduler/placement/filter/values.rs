@@ -61,7 +61,7 @@ impl HostValue {
     }
 
     pub fn from_free_space(name: &str, host: &HostView) -> Self {
-        let free = facts::free_in(host, &name.to_ascii_lowercase());
+        let free = facts::free_bytes_in_dir(host, &name.to_ascii_lowercase());
         free.map_or(Self::Unknown, |bytes| Self::Number(bytes as f64, Unit::Bytes))
     }
 
@@ -92,12 +92,12 @@ impl HostValue {
             (Self::Flag(flag), Operand::Flag(expected)) => Some(flag == expected),
             (Self::Number(number, _), Operand::Number(other)) => Some(compare_numbers(comparison, *number, *other)),
             (Self::Unknown | Self::Absent | Self::Flag(_) | Self::Number(..), _) => None,
-            (Self::Texts(texts) | Self::Aliases(texts), _) => {
-                super::fold_three_valued(texts.iter().map(|text| compare_text(text, comparison, literal)), true)
-            }
-            (Self::Fact(text), _) => {
-                compare_amounts(text, comparison, &literal.text).or_else(|| compare_text(text, comparison, literal))
-            }
+            (Self::Texts(texts) | Self::Aliases(texts), _) => super::combine_three_valued_logic(
+                texts.iter().map(|text| compare_text(text, comparison, literal)),
+                true,
+            ),
+            (Self::Fact(text), _) => compare_as_quantities(text, comparison, &literal.text)
+                .or_else(|| compare_text(text, comparison, literal)),
         }
     }
 
@@ -154,7 +154,7 @@ fn compare_numbers(comparison: Comparison, number: f64, other: f64) -> bool {
 /// `comparison` is never a negation: [`Found::compare`] handles those.
 fn compare_text(text: &str, comparison: Comparison, literal: &Literal) -> Option<bool> {
     match &literal.value {
-        _ if comparison.is_ordering() => compare_amounts(text, comparison, &literal.text),
+        _ if comparison.is_ordering() => compare_as_quantities(text, comparison, &literal.text),
         Operand::Pattern(pattern) => Some(pattern.matches(text)),
         Operand::AnyOf(names) => Some(names.iter().any(|name| name.eq_ignore_ascii_case(text))),
         Operand::Text | Operand::Number(_) | Operand::Flag(_) => {
@@ -165,7 +165,7 @@ fn compare_text(text: &str, comparison: Comparison, literal: &Literal) -> Option
 
 /// Compares a label or fact, which has no declared type. If both sides have units, they must be of the same kind: `512m` is a
 /// size next to `2G` and a duration next to `2h`.
-fn compare_amounts(text: &str, comparison: Comparison, other: &str) -> Option<bool> {
+fn compare_as_quantities(text: &str, comparison: Comparison, other: &str) -> Option<bool> {
     let parse_both = |parser: fn(&str) -> Option<f64>| parser(text).zip(parser(other));
     let (number, other) = if parse_plain_number(text).or(parse_plain_number(other)).is_some() {
         parse_both(parse_magnitude)

@@ -25,16 +25,16 @@ fn job_claim(waiter: u32) -> Claim {
 }
 
 /// A long-running host with four GPUs.
-fn ledger_with_free(free: u32) -> Ledger {
+fn ledger_with_free_gpus(free: u32) -> Ledger {
     let mut ledger = Ledger::new(Timestamp::from_micros(0));
-    ledger.observe(at_seconds(0), (0b1111, free));
+    ledger.record_gpu_sample(at_seconds(0), (0b1111, free));
     ledger
 }
 
 impl Ledger {
     /// Answers on a fresh sample.
     fn submit_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
-        self.observe(at_seconds(second), (self.all_gpus, self.free_gpus));
+        self.record_gpu_sample(at_seconds(second), (self.all_gpus, self.free_gpus));
         self.answer_claim(at_seconds(second), NodeId::from_u64(host), claim)
     }
 
@@ -42,7 +42,7 @@ impl Ledger {
     fn attach_holder(&mut self, second: u64, waiter: u32, running_on: u32) -> HoldAnswer {
         let (host, request) = (NodeId::from_u64(0), request_id(waiter).encode());
         let hold = Hold { host, request, acceptable_gpus: 0xffff, count: 1, running_on, age_seconds: 0 };
-        self.hold(at_seconds(second), hold, Owner { uid: 1000, pid: Some(waiter), name: None })
+        self.hold(at_seconds(second), hold, ReservationOwner { uid: 1000, pid: Some(waiter), name: None })
     }
 }
 
@@ -51,8 +51,8 @@ fn held(devices: u32) -> HoldAnswer {
 }
 
 #[test]
-fn unheld_grant_is_exclusive_for_30_seconds() {
-    let mut ledger = ledger_with_free(0b0100);
+fn unused_gpu_grant_stays_exclusive_for_30_seconds() {
+    let mut ledger = ledger_with_free_gpus(0b0100);
     assert_eq!(ledger.submit_claim(0, 1, claim(1, 1)), Given(0b0100));
     assert_eq!(ledger.submit_claim(0, 2, claim(2, 1)), NotNow(0));
     assert_eq!(ledger.submit_claim(1, 1, claim(1, 1)), Given(0b0100));
@@ -65,14 +65,14 @@ fn unheld_grant_is_exclusive_for_30_seconds() {
 
 #[test]
 fn impossible_request_does_not_block_others() {
-    let mut ledger = ledger_with_free(0b1111);
+    let mut ledger = ledger_with_free_gpus(0b1111);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 5)), NotNow(0));
     assert_eq!(ledger.submit_claim(0, 2, claim(2, 1)), Given(1));
 }
 
 #[test]
-fn large_request_is_not_overtaken() {
-    let mut ledger = ledger_with_free(0b0011);
+fn small_gpu_requests_do_not_overtake_a_large_one() {
+    let mut ledger = ledger_with_free_gpus(0b0011);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
     assert_eq!(ledger.submit_claim(1, 2, queued_claim(2, 1)), NotNow(1));
     assert_eq!(ledger.submit_claim(1, 3, claim(3, 1)), NotNow(2));
@@ -86,7 +86,7 @@ fn large_request_is_not_overtaken() {
 
 #[test]
 fn silent_waiter_is_skipped_but_keeps_its_position() {
-    let mut ledger = ledger_with_free(0b0001);
+    let mut ledger = ledger_with_free_gpus(0b0001);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
     assert_eq!(ledger.submit_claim(11, 2, claim(2, 1)), Given(1));
     assert_eq!(ledger.submit_claim(20, 2, queued_claim(3, 1)), NotNow(0));
@@ -95,8 +95,8 @@ fn silent_waiter_is_skipped_but_keeps_its_position() {
 }
 
 #[test]
-fn quiet_host_goes_to_the_earliest_waiter() {
-    let mut ledger = ledger_with_free(0);
+fn job_slot_is_granted_to_the_earliest_waiter() {
+    let mut ledger = ledger_with_free_gpus(0);
     let host_claim = |request| Claim { fitting: Claim::JOB_SLOT, ..queued_claim(request, 1) };
     let empty = |request| Claim { fitting: 0, ..host_claim(request) };
     assert_eq!(ledger.submit_claim(0, 1, empty(1)), NotNow(0));
@@ -113,24 +113,24 @@ fn quiet_host_goes_to_the_earliest_waiter() {
 
 #[test]
 fn reservation_lasts_until_its_holder_dies() {
-    let mut ledger = ledger_with_free(1);
+    let mut ledger = ledger_with_free_gpus(1);
     assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(1));
     assert_eq!(ledger.submit_claim(110, 2, job_claim(2)), NotNow(0), "a password prompt");
     assert_eq!(ledger.attach_holder(110, 1, 0), held(1));
     ledger.submit_claim(111, 1, job_claim(1).cancellation());
     ledger.release(at_seconds(111), job_claim(1).request, 1001);
-    ledger.reap(at_seconds(9_000), |_| true);
+    ledger.end_dead_reservations(at_seconds(9_000), |_| true);
     assert_eq!(ledger.submit_claim(9_000, 2, job_claim(2)), NotNow(0));
-    ledger.reap(at_seconds(9_001), |_| false);
+    ledger.end_dead_reservations(at_seconds(9_001), |_| false);
     assert!(ledger.take_sample_request());
-    assert_eq!(ledger.take_wake_ups(at_seconds(9_001)), [(NodeId::from_u64(2), request_id(2))]);
+    assert_eq!(ledger.take_waiters_to_wake(at_seconds(9_001)), [(NodeId::from_u64(2), request_id(2))]);
     assert_eq!(ledger.submit_claim(9_001, 2, job_claim(2)), Given(1));
 }
 
 #[test]
-fn late_holder_reserves_again_or_fails() {
+fn expired_grant_is_replaced_only_if_a_gpu_is_free() {
     for (free, expected) in [(0b01, HoldAnswer::Unavailable), (0b11, held(0b10))] {
-        let mut ledger = ledger_with_free(free);
+        let mut ledger = ledger_with_free_gpus(free);
         assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(1));
         assert_eq!(ledger.submit_claim(121, 2, job_claim(2)), Given(1));
         assert_eq!(ledger.attach_holder(122, 1, 0), expected);
@@ -138,38 +138,38 @@ fn late_holder_reserves_again_or_fails() {
 }
 
 #[test]
-fn restart_waits_for_holders() {
+fn no_gpu_is_granted_during_restart_grace_period() {
     let mut ledger = Ledger::new(at_seconds(0));
-    ledger.observe(at_seconds(0), (0b11, 0b11));
+    ledger.record_gpu_sample(at_seconds(0), (0b11, 0b11));
     assert_eq!(ledger.submit_claim(0, 1, claim(1, 1)), NotNow(0));
-    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(SETTLING));
+    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(SETTLING_BIT));
     assert_eq!(ledger.attach_holder(1, 3, 0), HoldAnswer::Settling);
     assert_eq!(ledger.attach_holder(4, 1, 0b01), held(0b01));
     assert_eq!(ledger.submit_claim(5, 1, job_claim(2)), Given(0b10));
 }
 
 #[test]
-fn grant_needs_a_fresh_sample() {
-    let mut ledger = ledger_with_free(0b11);
-    assert_eq!(ledger.answer_claim(at_seconds(6), NodeId::from_u64(1), job_claim(1)), NotNow(SETTLING));
+fn gpu_is_granted_only_with_a_recent_sample() {
+    let mut ledger = ledger_with_free_gpus(0b11);
+    assert_eq!(ledger.answer_claim(at_seconds(6), NodeId::from_u64(1), job_claim(1)), NotNow(SETTLING_BIT));
     assert!(ledger.take_sample_request());
     ledger.free_gpus = 0b10;
     assert_eq!(ledger.submit_claim(6, 1, job_claim(1)), Given(0b10));
 }
 
 #[test]
-fn idle_time_counts_sampled_time_since_last_use() {
-    let mut ledger = ledger_with_free(1);
+fn gpu_idle_time_runs_from_last_use_to_last_sample() {
+    let mut ledger = ledger_with_free_gpus(1);
     ledger.attach_holder(0, 1, 0);
-    ledger.observe(at_seconds(50), (1, 0));
-    ledger.observe(at_seconds(70), (1, 1));
+    ledger.record_gpu_sample(at_seconds(50), (1, 0));
+    ledger.record_gpu_sample(at_seconds(70), (1, 1));
     assert_eq!(ledger.attach_holder(500, 1, 1), HoldAnswer::Held { devices: 1, idle_seconds: 20 });
 }
 
 /// Free GPUs are set aside only while a waiter's host has credit, which three GPUs use up in about 11 minutes.
 #[test]
-fn long_wait_keeps_position_and_exclusivity() {
-    let mut ledger = ledger_with_free(0b0111);
+fn long_waiting_request_keeps_its_queue_priority() {
+    let mut ledger = ledger_with_free_gpus(0b0111);
     for second in 0..7_200 {
         assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
         assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
@@ -188,8 +188,8 @@ fn long_wait_keeps_position_and_exclusivity() {
 }
 
 #[test]
-fn early_release_spends_credit() {
-    let mut ledger = ledger_with_free(0b1111);
+fn grant_released_unused_costs_gpu_time_credit() {
+    let mut ledger = ledger_with_free_gpus(0b1111);
     for round in 0..20 {
         assert_eq!(ledger.submit_claim(round * 29, 1, claim(round, 4)), Given(0b1111));
         ledger.submit_claim(round * 29 + 29, 1, claim(round, 4).cancellation());
@@ -204,8 +204,8 @@ fn early_release_spends_credit() {
 }
 
 #[test]
-fn held_grants_cost_no_credit() {
-    let mut ledger = ledger_with_free(1);
+fn grants_used_by_a_job_cost_no_gpu_time_credit() {
+    let mut ledger = ledger_with_free_gpus(1);
     for waiter in 0..300 {
         let second = u64::from(waiter) * 30;
         assert_eq!(ledger.submit_claim(second, 1, job_claim(waiter)), Given(1));
@@ -252,8 +252,8 @@ struct ExpectedGrant {
 
 proptest! {
     #[test]
-    fn nothing_is_granted_twice(steps in proptest::collection::vec((0..3_u64, 0..8_u64, action()), 1..60)) {
-        let (mut ledger, mut now) = (ledger_with_free(0b1111), 0);
+    fn gpu_is_never_granted_to_two_requests(steps in proptest::collection::vec((0..3_u64, 0..8_u64, action()), 1..60)) {
+        let (mut ledger, mut now) = (ledger_with_free_gpus(0b1111), 0);
         let mut grants: Vec<ExpectedGrant> = Vec::new();
         for (delay, request, action) in steps {
             now += delay;
@@ -261,7 +261,7 @@ proptest! {
             if let Action::Sample { free_gpus } = action {
                 ledger.free_gpus = free_gpus;
             }
-            ledger.observe(at_seconds(now), (ledger.all_gpus, ledger.free_gpus));
+            ledger.record_gpu_sample(at_seconds(now), (ledger.all_gpus, ledger.free_gpus));
             let available = grants.iter().fold(ledger.free_gpus, |free, grant| free & !grant.devices);
             match action {
                 Action::Claim { requester, count, waits } => {
@@ -280,7 +280,7 @@ proptest! {
                 Action::Hold { count } => {
                     let host = NodeId::from_u64(0);
                     let hold = Hold { host, request, acceptable_gpus: 0xffff, count, running_on: 0, age_seconds: 0 };
-                    let answer = ledger.hold(at_seconds(now), hold, Owner::default());
+                    let answer = ledger.hold(at_seconds(now), hold, ReservationOwner::default());
                     let held = if let HoldAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
                     if let Some(grant) = grants.iter_mut().find(|grant| grant.request == request) {
                         prop_assert_eq!(held, Some(grant.devices));
@@ -291,7 +291,7 @@ proptest! {
                     }
                 }
                 Action::Release => {
-                    ledger.release(at_seconds(now), request, Owner::default().uid);
+                    ledger.release(at_seconds(now), request, ReservationOwner::default().uid);
                     grants.retain(|grant| !grant.is_held || grant.request != request);
                 }
                 Action::Sample { .. } => {}

@@ -2,7 +2,7 @@ use super::*;
 use crate::cluster::gossip::context::fixture::Fixture;
 
 /// A relay and its dependencies.
-struct Harness {
+struct RelayHarness {
     fixture: Fixture,
     relay: Relay,
     rng: SeededRng,
@@ -11,12 +11,12 @@ struct Harness {
     outbox: Outbox,
 }
 
-impl Harness {
+impl RelayHarness {
     /// Forty hosts are enough to form groups.
     fn new() -> Self {
         let mut fixture = Fixture::new(40);
         fixture.live_set.prefix_bits = groups::choose_prefix_bits(&fixture.live_set.live_ids);
-        assert!((1..groups::DIRECT_MODE_BITS).contains(&fixture.live_set.prefix_bits));
+        assert!((1..groups::DIRECT_MODE_PREFIX_BITS).contains(&fixture.live_set.prefix_bits));
         let relay = Relay::new(fixture.now);
         let relay_selector = RelaySelector::new(&mut SeededRng::new(3));
         let reachability = Reachability::new(SeededRng::new(2));
@@ -24,9 +24,9 @@ impl Harness {
     }
 
     /// Runs `action` and returns the messages that it queued.
-    fn run(&mut self, action: impl FnOnce(&mut Relay, &Context, &mut Fanout)) -> Vec<(NodeId, Message)> {
+    fn run(&mut self, action: impl FnOnce(&mut Relay, &GossipContext, &mut BroadcastSender)) -> Vec<(NodeId, Message)> {
         let Self { rng, relay_selector, reachability, outbox, .. } = self;
-        let fanout = &mut Fanout { rng, relay_selector, reachability, outbox };
+        let fanout = &mut BroadcastSender { rng, relay_selector, reachability, outbox };
         action(&mut self.relay, &self.fixture.context(), fanout);
         let sent = self.outbox.take_all(self.fixture.now).into_iter();
         sent.map(|(destination, message)| (member_id(destination), message)).collect()
@@ -48,7 +48,7 @@ impl Harness {
     }
 
     /// Delivers a handover of the latest report of `host`.
-    fn receive_handover(&mut self, host: usize, urgency: Urgency) {
+    fn receive_relay_request(&mut self, host: usize, urgency: Urgency) {
         let (id, record_ref) = (self.fixture.id(host), RecordRef::from_record(&self.report(host)));
         self.relay.enqueue(
             &self.fixture.context(),
@@ -66,18 +66,18 @@ fn member_id(destination: Destination) -> NodeId {
 }
 
 /// The hosts whose records a message contains.
-fn record_hosts(message: &Message) -> Vec<NodeId> {
+fn host_ids_in_records(message: &Message) -> Vec<NodeId> {
     let (Message::Bundle { records } | Message::Handover { records, .. }) = message else { panic!("{message:?}") };
     records.iter().map(|record| record.value.id()).collect()
 }
 
 #[test]
 fn report_goes_to_relays_now_and_local_group_later() {
-    let mut harness = Harness::new();
-    let handovers = harness.run(Relay::hand_over_report);
+    let mut harness = RelayHarness::new();
+    let handovers = harness.run(Relay::send_report_to_relays);
     let local_group = harness.group_of(0);
     let groups: Vec<Vec<NodeId>> =
-        groups::ranges(&harness.fixture.live_set.live_ids, harness.fixture.live_set.prefix_bits)
+        groups::group_index_ranges(&harness.fixture.live_set.live_ids, harness.fixture.live_set.prefix_bits)
             .map(|range| harness.fixture.live_set.live_ids[range].to_vec())
             .filter(|group| !group.contains(&harness.fixture.id(0)))
             .collect();
@@ -93,43 +93,45 @@ fn report_goes_to_relays_now_and_local_group_later() {
 }
 
 #[test]
-fn late_handover_joins_pending_bundle() {
-    let mut harness = Harness::new();
+fn late_report_is_added_to_pending_relay_bundle() {
+    let mut harness = RelayHarness::new();
     let end = harness.fixture.now.after(Duration::from_secs(5));
-    harness.receive_handover(20, Urgency::Routine);
+    harness.receive_relay_request(20, Urgency::Routine);
     harness.fixture.advance_millis(4_900);
-    harness.receive_handover(30, Urgency::Routine);
+    harness.receive_relay_request(30, Urgency::Routine);
     assert_eq!(harness.relay.deadline(), Some(end));
     harness.fixture.now = end;
     let sent = harness.tick();
     let expected_hosts = [20, 30].map(|host| harness.fixture.id(host));
     assert_eq!(sent.len(), harness.group_of(0).len());
-    assert!(sent.iter().all(|(_, message)| record_hosts(message) == expected_hosts), "{sent:?}");
+    assert!(sent.iter().all(|(_, message)| host_ids_in_records(message) == expected_hosts), "{sent:?}");
     assert_eq!(harness.relay.deadline(), None);
-    harness.receive_handover(20, Urgency::Routine);
+    harness.receive_relay_request(20, Urgency::Routine);
     assert_eq!(harness.relay.deadline(), Some(end.after(Duration::from_secs(5))));
 }
 
 #[test]
 fn urgent_records_are_batched_and_deduplicated() {
-    let mut harness = Harness::new();
-    harness.receive_handover(20, Urgency::Urgent);
+    let mut harness = RelayHarness::new();
+    harness.receive_relay_request(20, Urgency::Urgent);
     harness.fixture.advance_millis(60);
-    harness.receive_handover(30, Urgency::Urgent);
+    harness.receive_relay_request(30, Urgency::Urgent);
     harness.fixture.advance_millis(40);
     let sent = harness.tick();
     assert_eq!(sent.len(), harness.group_of(0).len());
-    assert!(sent.iter().all(|(_, message)| record_hosts(message) == [20, 30].map(|host| harness.fixture.id(host))));
-    harness.receive_handover(20, Urgency::Urgent);
+    assert!(
+        sent.iter().all(|(_, message)| host_ids_in_records(message) == [20, 30].map(|host| harness.fixture.id(host)))
+    );
+    harness.receive_relay_request(20, Urgency::Urgent);
     assert_eq!(harness.relay.deadline(), None);
     harness.fixture.publish_report(20);
-    harness.receive_handover(20, Urgency::Urgent);
+    harness.receive_relay_request(20, Urgency::Urgent);
     assert!(harness.relay.deadline().is_some());
 }
 
 /// Bundle send times when an urgent report arrives every 100 ms. `prepare` is called for each origin.
-fn storm_bundle_times(prepare: impl Fn(&mut Fixture, NodeId)) -> Vec<u128> {
-    let mut harness = Harness::new();
+fn bundle_times_during_flood(prepare: impl Fn(&mut Fixture, NodeId)) -> Vec<u128> {
+    let mut harness = RelayHarness::new();
     let (start, mut send_times) = (harness.fixture.now, Vec::new());
     for step in 0..25 {
         if !harness.tick().is_empty() {
@@ -139,7 +141,7 @@ fn storm_bundle_times(prepare: impl Fn(&mut Fixture, NodeId)) -> Vec<u128> {
         let origin = harness.fixture.id(10 + step);
         prepare(&mut harness.fixture, origin);
         harness.fixture.publish_report(10 + step);
-        harness.receive_handover(10 + step, Urgency::Urgent);
+        harness.receive_relay_request(10 + step, Urgency::Urgent);
         harness.fixture.advance_millis(100);
     }
     send_times
@@ -147,31 +149,31 @@ fn storm_bundle_times(prepare: impl Fn(&mut Fixture, NodeId)) -> Vec<u128> {
 
 #[test]
 fn urgent_bundles_are_rate_limited() {
-    let refutations = storm_bundle_times(|fixture, origin| fixture.accuse(origin, fixture.id(1)));
+    let refutations = bundle_times_during_flood(|fixture, origin| fixture.add_suspicion(origin, fixture.id(1)));
     assert_eq!(refutations, [100, 200, 300, 600, 1_100, 1_600, 2_100]);
 }
 
 #[test]
-fn load_only_bundles_have_lower_rate_limit() {
-    assert_eq!(storm_bundle_times(|_, _| {}), [100, 200, 300, 900, 1_600, 2_400]);
+fn bundles_of_only_load_reports_have_lower_rate_limit() {
+    assert_eq!(bundle_times_during_flood(|_, _| {}), [100, 200, 300, 900, 1_600, 2_400]);
 }
 
 #[test]
-fn urgent_bytes_are_rate_limited_per_origin() {
-    let mut harness = Harness::new();
+fn urgent_traffic_is_rate_limited_per_source_host() {
+    let mut harness = RelayHarness::new();
     let prefix_bits = harness.fixture.live_set.prefix_bits;
     let recipient_count = groups::members(&harness.fixture.live_set.live_ids, harness.fixture.id(0), prefix_bits).len();
-    let tokens =
-        ((DATAGRAM_OVERHEAD + harness.report(20).wire_bytes()) * recipient_count).div_ceil(ORIGIN_BYTES_PER_TOKEN);
-    let is_accepted = |harness: &mut Harness| {
+    let tokens = ((DATAGRAM_OVERHEAD_BYTES + harness.report(20).wire_bytes()) * recipient_count)
+        .div_ceil(ORIGIN_BYTES_PER_TOKEN);
+    let is_accepted = |harness: &mut RelayHarness| {
         harness.fixture.publish_report(20);
-        harness.receive_handover(20, Urgency::Urgent);
+        harness.receive_relay_request(20, Urgency::Urgent);
         harness.relay.was_relayed(RecordRef::from_record(&harness.report(20)))
     };
     let accepted = (0..100).take_while(|_| is_accepted(&mut harness)).count();
     assert_eq!(accepted, 32 / tokens);
     // Other origins are unaffected.
-    harness.receive_handover(30, Urgency::Urgent);
+    harness.receive_relay_request(30, Urgency::Urgent);
     assert!(harness.relay.was_relayed(RecordRef::from_record(&harness.report(30))));
     harness.fixture.advance_millis(512 * tokens as u64);
     assert!(is_accepted(&mut harness));
@@ -179,17 +181,17 @@ fn urgent_bytes_are_rate_limited_per_origin() {
 
 #[test]
 fn suspicion_is_sent_six_times_via_different_relays() {
-    let mut harness = Harness::new();
+    let mut harness = RelayHarness::new();
     harness.fixture.advance_millis(1_000);
     let (start, suspect) = (harness.fixture.now, harness.fixture.id(20));
-    harness.fixture.accuse(suspect, harness.fixture.id(0));
+    harness.fixture.add_suspicion(suspect, harness.fixture.id(0));
     let suspicion = harness.fixture.roster.suspicion_of(start, suspect).unwrap().value;
     let is_handover = |(_, message): &(NodeId, Message)| matches!(message, Message::Handover { .. });
     let relays = |sent: Vec<(NodeId, Message)>| -> Vec<NodeId> {
         sent.into_iter().filter(is_handover).map(|(id, _)| id).collect()
     };
     let mut transmissions =
-        vec![(0, relays(harness.run(|relay, cx, fanout| relay.hand_over_urgent(cx, &suspicion, fanout))))];
+        vec![(0, relays(harness.run(|relay, cx, fanout| relay.send_urgent_to_relays(cx, &suspicion, fanout))))];
     while let Some(deadline) = harness.relay.deadline() {
         harness.fixture.now = deadline;
         let relays = relays(harness.tick());
@@ -202,9 +204,9 @@ fn suspicion_is_sent_six_times_via_different_relays() {
 }
 
 #[test]
-fn refused_report_is_retried_once_via_another_relay() {
-    let mut harness = Harness::new();
-    let (failed_relay, _) = harness.run(Relay::hand_over_report).remove(0);
+fn report_is_resent_once_via_another_relay_if_relay_fails() {
+    let mut harness = RelayHarness::new();
+    let (failed_relay, _) = harness.run(Relay::send_report_to_relays).remove(0);
     let retries = harness.run(|relay, cx, fanout| relay.retry_with_other_relay(cx, failed_relay, fanout));
     let index = harness.fixture.live_set.live_ids.binary_search(&failed_relay).unwrap();
     assert!(
@@ -216,7 +218,7 @@ fn refused_report_is_retried_once_via_another_relay() {
 
 #[test]
 fn unvalidated_metadata_does_not_block_other_records() {
-    let mut harness = Harness::new();
+    let mut harness = RelayHarness::new();
     let metadata = harness.fixture.roster.metadata_of(harness.fixture.now, harness.fixture.id(20)).unwrap().value;
     let (id, prefix_bits) = (harness.fixture.id(20), harness.fixture.live_set.prefix_bits);
     harness.relay.enqueue(
@@ -226,14 +228,14 @@ fn unvalidated_metadata_does_not_block_other_records() {
         Urgency::Urgent,
         &[RecordRef::from_record(&metadata)],
     );
-    harness.receive_handover(30, Urgency::Urgent);
+    harness.receive_relay_request(30, Urgency::Urgent);
     harness.fixture.advance_millis(100);
     let sent = harness.run(|relay, cx, fanout| relay.tick(cx, |candidate| candidate == id, fanout));
-    assert!(sent.iter().all(|(_, message)| record_hosts(message) == [harness.fixture.id(30)]));
+    assert!(sent.iter().all(|(_, message)| host_ids_in_records(message) == [harness.fixture.id(30)]));
     assert_eq!(
         (sent.len(), harness.relay.deadline()),
         (harness.group_of(0).len(), Some(harness.fixture.now.after(URGENT_BATCH_DELAY)))
     );
     harness.fixture.advance_millis(100);
-    assert!(harness.tick().iter().all(|(_, message)| record_hosts(message).contains(&id)));
+    assert!(harness.tick().iter().all(|(_, message)| host_ids_in_records(message).contains(&id)));
 }

@@ -16,13 +16,13 @@ fn is_inquiry(message: &Message) -> bool {
 }
 
 /// A failure detector with a virtual clock.
-struct Harness {
+struct DetectorHarness {
     fixture: Fixture,
     detector: FailureDetector,
     start: Timestamp,
 }
 
-impl Harness {
+impl DetectorHarness {
     /// Host 0 is the watcher, and every host has just been heard.
     fn new(hosts: u8) -> Self {
         let (fixture, mut detector) = (Fixture::new(hosts), FailureDetector::new(SeededRng::new(1)));
@@ -61,7 +61,7 @@ impl Harness {
             _ => None,
         });
         let ((helper, token), mut out) = (last_inquiry.expect("an inquiry was sent"), Effects::new());
-        self.detector.handle_verdict(self.fixture.now, helper, token, verdict, &mut out);
+        self.detector.handle_probe_verdict(self.fixture.now, helper, token, verdict, &mut out);
         out
     }
 }
@@ -79,7 +79,7 @@ fn send_times(effects: &[(u128, Effect)], recipient: NodeId, predicate: impl Fn(
 
 #[test]
 fn heartbeats_rotate_among_three_watchers() {
-    let mut harness = Harness::new(8);
+    let mut harness = DetectorHarness::new(8);
     let effects = harness.run(10_000, |_| true);
     let mut times_per_watcher: Vec<Vec<u128>> =
         (1..=3).map(|host| send_times(&effects, harness.fixture.id(host), is_heartbeat)).collect();
@@ -95,7 +95,7 @@ fn heartbeats_rotate_among_three_watchers() {
 
 #[test]
 fn only_silent_ring_predecessors_are_pinged() {
-    let mut harness = Harness::new(8);
+    let mut harness = DetectorHarness::new(8);
     let effects = harness.run(2_950, |_| false);
     for host in 1..8 {
         let ping_times = send_times(&effects, harness.fixture.id(host), is_ping);
@@ -104,8 +104,8 @@ fn only_silent_ring_predecessors_are_pinged() {
 }
 
 #[test]
-fn probe_escalates_to_helpers_then_hello() {
-    let mut harness = Harness::new(12);
+fn unanswered_pings_trigger_indirect_probes_then_hello() {
+    let mut harness = DetectorHarness::new(12);
     let effects = harness.run(3_200, |host| host != 11);
     let inquiry_times: Vec<u128> = effects
         .iter()
@@ -121,8 +121,8 @@ fn probe_escalates_to_helpers_then_hello() {
 }
 
 #[test]
-fn suspects_after_twelve_pings_and_silent_verdict() {
-    let mut harness = Harness::new(12);
+fn host_is_suspected_after_pings_and_indirect_probe_fail() {
+    let mut harness = DetectorHarness::new(12);
     let (is_sending, suspect) = (|host| host != 11, Effect::RaiseSuspicion(harness.fixture.id(11)));
     let effects = harness.run(3_400, is_sending);
     assert_eq!(harness.deliver_verdict(&effects, Verdict::Silent), []);
@@ -133,22 +133,25 @@ fn suspects_after_twelve_pings_and_silent_verdict() {
 }
 
 #[test]
-fn no_suspicion_without_helper_verdict() {
-    let mut harness = Harness::new(12);
+fn host_is_not_suspected_without_indirect_probe_result() {
+    let mut harness = DetectorHarness::new(12);
     let suspect = Effect::RaiseSuspicion(harness.fixture.id(11));
     assert!(harness.run(20_000, |host| host != 11).iter().all(|(_, effect)| *effect != suspect));
 }
 
 #[test]
-fn two_host_cluster_suspects_without_helpers() {
-    let mut harness = Harness::new(2);
+fn two_host_cluster_detects_failure_without_indirect_probe() {
+    let mut harness = DetectorHarness::new(2);
     let suspect = Effect::RaiseSuspicion(harness.fixture.id(1));
     assert!(harness.run(5_000, |_| false).iter().any(|(_, effect)| *effect == suspect));
 }
 
 /// Host 11 is silent, but a helper reports it alive after the third ping. Runs `after_verdict` and returns the later
 /// effects.
-fn run_with_alive_verdict(harness: &mut Harness, after_verdict: impl FnOnce(&mut Harness)) -> Vec<Effect> {
+fn run_with_alive_verdict(
+    harness: &mut DetectorHarness,
+    after_verdict: impl FnOnce(&mut DetectorHarness),
+) -> Vec<Effect> {
     let effects = harness.run(3_100, |host| host != 11);
     assert_eq!(harness.deliver_verdict(&effects, Verdict::Alive), []);
     after_verdict(harness);
@@ -156,23 +159,23 @@ fn run_with_alive_verdict(harness: &mut Harness, after_verdict: impl FnOnce(&mut
 }
 
 #[test]
-fn alive_verdict_with_new_report_prevents_suspicion() {
-    let mut harness = Harness::new(12);
+fn indirect_ack_with_new_report_prevents_suspicion() {
+    let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(11);
     let effects = run_with_alive_verdict(&mut harness, |harness| harness.fixture.publish_report(11));
     assert!(effects.contains(&Effect::MarkAlive(id)) && !effects.contains(&Effect::RaiseSuspicion(id)));
 }
 
 #[test]
-fn alive_verdict_without_new_report_is_ignored() {
-    let mut harness = Harness::new(12);
+fn indirect_ack_without_new_report_is_ignored() {
+    let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(11);
     assert!(run_with_alive_verdict(&mut harness, |_| {}).contains(&Effect::RaiseSuspicion(id)));
 }
 
 #[test]
-fn alive_verdict_is_trusted_for_non_neighbour() {
-    let mut harness = Harness::new(12);
+fn indirect_ack_alone_clears_non_neighbour_probe() {
+    let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
     let is_sending = |host| host != 3;
@@ -184,8 +187,8 @@ fn alive_verdict_is_trusted_for_non_neighbour() {
 }
 
 #[test]
-fn refutation_doubles_silence_timeout() {
-    let mut harness = Harness::new(8);
+fn refuted_suspicion_doubles_heartbeat_timeout() {
+    let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(7);
     harness.detector.handle_refutation(harness.fixture.now, id);
     harness.detector.update_from_ring(&harness.fixture.context(), &mut Effects::new());
@@ -195,7 +198,7 @@ fn refutation_doubles_silence_timeout() {
 
 #[test]
 fn missed_heartbeat_triggers_one_hello() {
-    let mut harness = Harness::new(8);
+    let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(7);
     harness.detector.record_heartbeat(&harness.fixture.context(), id);
     // Other traffic from the host does not replace the heartbeat.
@@ -210,15 +213,15 @@ fn missed_heartbeat_triggers_one_hello() {
 
 #[test]
 fn non_neighbour_sending_heartbeats_is_watched() {
-    let mut harness = Harness::new(8);
+    let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
     assert!(!send_times(&harness.run(3_600, |_| false), id, is_ping).is_empty());
 }
 
 #[test]
-fn stops_watching_non_neighbour_after_it_answers_ping() {
-    let mut harness = Harness::new(8);
+fn non_neighbour_is_no_longer_watched_after_ping_reply() {
+    let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
     assert_eq!(send_times(&harness.run(2_910, |host| host != 3), id, is_ping), [2_900]);
@@ -227,10 +230,10 @@ fn stops_watching_non_neighbour_after_it_answers_ping() {
 }
 
 #[test]
-fn neighbour_replacing_suspect_is_probed_immediately() {
-    let mut harness = Harness::new(8);
+fn new_neighbour_is_probed_at_once_if_previous_is_suspect() {
+    let mut harness = DetectorHarness::new(8);
     let (suspect, local_id) = (harness.fixture.id(7), harness.fixture.id(0));
-    harness.fixture.accuse(suspect, local_id);
+    harness.fixture.add_suspicion(suspect, local_id);
     harness.run(1_000, |_| false);
     harness.fixture.live_set.counts.suspect = 1;
     harness.fixture.live_set.ring.retain(|id| *id != suspect);
@@ -240,7 +243,7 @@ fn neighbour_replacing_suspect_is_probed_immediately() {
 
 #[test]
 fn closed_port_triggers_immediate_indirect_probe() {
-    let mut harness = Harness::new(8);
+    let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(7);
     harness.fixture.advance_millis(500);
     harness.detector.handle_port_unreachable(harness.fixture.now, id);
@@ -252,7 +255,7 @@ fn closed_port_triggers_immediate_indirect_probe() {
 
 #[test]
 fn silence_timers_reset_after_suspend() {
-    let mut harness = Harness::new(8);
+    let mut harness = DetectorHarness::new(8);
     harness.fixture.advance_millis(60_000);
     harness.detector.reset_silence_timers(harness.fixture.now);
     let effects = harness.run(62_800, |_| false);

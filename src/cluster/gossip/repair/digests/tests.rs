@@ -23,7 +23,7 @@ fn summarize_response(out: &[Effect]) -> (usize, bool) {
 fn delay_after_tick(fixture: &Fixture, interval: Duration) -> Duration {
     let mut digest_sync = DigestSync::new(fixture.now);
     let settings = Settings { interval, ..fixture.context().settings.clone() };
-    let cx = Context { settings: &settings, ..fixture.context() };
+    let cx = GossipContext { settings: &settings, ..fixture.context() };
     digest_sync.tick(
         &cx,
         &mut SeededRng::new(1),
@@ -35,7 +35,7 @@ fn delay_after_tick(fixture: &Fixture, interval: Duration) -> Duration {
 }
 
 #[test]
-fn sync_period_is_quarter_interval_with_five_second_floor() {
+fn sync_runs_every_quarter_interval_but_at_most_every_5s() {
     let fixture = Fixture::new(2);
     for (interval, millis) in [(60, 15_000), (20, 5_000), (8, 5_000), (1, 5_000)] {
         let delay = delay_after_tick(&fixture, Duration::from_secs(interval)).as_millis();
@@ -61,7 +61,7 @@ fn membership_change_speeds_up_sync_for_ten_seconds() {
 }
 
 #[test]
-fn unproductive_peer_backs_off_up_to_six_intervals() {
+fn peer_without_new_records_is_skipped_up_to_six_intervals() {
     let mut fixture = Fixture::new(2);
     let (peer, mut digest_sync) = (fixture.id(1), DigestSync::new(fixture.now));
     for intervals in [1, 2, 4, 6, 6] {
@@ -80,7 +80,7 @@ fn unproductive_peer_backs_off_up_to_six_intervals() {
 fn sync_skips_unresponsive_and_backed_off_peers() {
     let fixture = Fixture::new(4);
     let (mut rng, cx) = (SeededRng::new(1), fixture.context());
-    let run_tick = |cx: &Context, rng: &mut SeededRng| {
+    let run_tick = |cx: &GossipContext, rng: &mut SeededRng| {
         let (mut digest_sync, mut out) = (DigestSync::new(fixture.now), Effects::new());
         digest_sync.back_off(cx, fixture.id(2));
         digest_sync.tick(cx, rng, &PeerFixture::with_unresponsive(&[fixture.id(1)]).selector(), false, &mut out);
@@ -88,42 +88,47 @@ fn sync_skips_unresponsive_and_backed_off_peers() {
     };
     let message = Message::CardHash { hash: table_digest(&cx), confirm: false };
     assert_eq!(run_tick(&cx, &mut rng), [Effect::Send(Destination::Member(fixture.id(3)), message)]);
-    assert_eq!(run_tick(&Context { is_joining: true, ..cx }, &mut rng), []);
+    assert_eq!(run_tick(&GossipContext { is_joining: true, ..cx }, &mut rng), []);
 }
 
 #[test]
-fn responses_shrink_after_burst_of_eight() {
+fn sync_responses_shrink_after_eight_rapid_requests() {
     let fixture = Fixture::new(40);
     let (mut digest_sync, mut rng) = (DigestSync::new(fixture.now), SeededRng::new(1));
     let mut responses = Vec::new();
     for _ in 0..10 {
         let mut out = Effects::new();
-        digest_sync.handle_range_request(&fixture.context(), &mut rng, &full_range_request(&fixture, &[]), &mut out);
+        digest_sync.handle_id_range_request(&fixture.context(), &mut rng, &full_range_request(&fixture, &[]), &mut out);
         responses.push(summarize_response(&out));
     }
     assert_eq!(responses, [vec![(28, true); 8], vec![(7, false); 2]].concat());
 }
 
 #[test]
-fn overloaded_host_replies_busy_or_refers_to_peers() {
+fn overloaded_host_replies_busy_or_suggests_other_peers() {
     let fixture = Fixture::new(40);
     let (mut digest_sync, mut rng) = (DigestSync::new(fixture.now), SeededRng::new(1));
     let mut respond = |known: &[KnownVersion]| {
         let mut out = Effects::new();
-        digest_sync.handle_range_request(&fixture.context(), &mut rng, &full_range_request(&fixture, known), &mut out);
+        digest_sync.handle_id_range_request(
+            &fixture.context(),
+            &mut rng,
+            &full_range_request(&fixture, known),
+            &mut out,
+        );
         out
     };
     for _ in 0..FULL_RESPONSE_BURST + SMALL_RESPONSE_BURST {
         assert!(summarize_response(&respond(&[])).0 >= SMALL_RESPONSE_RECORDS);
     }
     let (referred, _) = summarize_response(&respond(&[]));
-    assert!((1..=1 + REFERRED_PEERS).contains(&referred), "{referred}");
+    assert!((1..=1 + PEERS_PER_REFERRAL).contains(&referred), "{referred}");
     let known = [KnownVersion { id: fixture.id(0), version: Version::default() }];
     assert_eq!(respond(&known), [Effect::Send(Destination::Member(fixture.id(1)), Message::Busy)]);
 }
 
 #[test]
-fn only_the_differing_bucket_is_requested() {
+fn sync_requests_only_the_hash_bucket_that_differs() {
     let (complete, mut incomplete) = (Fixture::new(40), Fixture::new(40));
     let hashes = |fixture: &Fixture| truncate_hashes(&bucket_hashes(&fixture.context(), DigestScope::AllStored));
     assert_eq!(differing_buckets(&complete.context(), &hashes(&incomplete)), Vec::<usize>::new());
@@ -138,12 +143,12 @@ fn only_the_differing_bucket_is_requested() {
 }
 
 #[test]
-fn long_range_is_split_into_datagram_sized_requests() {
+fn long_id_range_is_split_into_datagram_sized_requests() {
     let id = |index: usize| NodeId::from_bytes([0, 0, 0, 0, (index >> 8) as u8, index as u8]);
     let count = 3 * Message::REQUESTED_HOSTS_MAX;
     let known: Vec<KnownVersion> =
         (0..count).map(|index| KnownVersion { id: id(index), version: Version::default() }).collect();
-    let ranges = split_range(id(0), id(count), known.clone());
+    let ranges = split_id_range(id(0), id(count), known.clone());
     assert!(ranges.iter().all(|(.., known)| known.len() <= Message::REQUESTED_HOSTS_MAX));
     assert!(ranges.windows(2).all(|pair| pair[0].1 == pair[1].0));
     assert_eq!((ranges[0].0, ranges[ranges.len() - 1].1), (id(0), id(count)));
