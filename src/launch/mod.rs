@@ -1,6 +1,7 @@
 //! Everything that starts work on another host.
 //!
 //! [`reserve`] obtains hosts and GPUs, [`launcher`] finds an [`ssh`] route to them, and [`job`] runs a command there.
+#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 mod exclusions;
 pub mod gpu_env;

@@ -5,6 +5,7 @@ use peermon::facts;
 use peermon::scheduler::placement::{ExclusionReason, Policy, SelectionCriteria};
 
 use super::{POLL_INTERVAL, converged_fleet, seconds, unsigned_fleet};
+use crate::fleet_ext::FleetExt;
 
 const DEFAULT_INTERVAL: f64 = 20.0;
 

@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::command::Outcome;
 use crate::support::daemon::{CLIENT_PORT, Host};
 use crate::support::trusted;
 use crate::support::wait::{ensure, eventually};
@@ -105,18 +106,20 @@ fn drain_keeps_its_age_expiry_and_text() {
 
 #[test]
 fn stop_ends_only_the_selected_private_daemon() {
-    let mut host = Host::new();
-    host.restart();
-    let stop = |host: &Host, args: &str| Outcome::from(host.command(args).output().unwrap());
+    let mut host = new_host();
+    restart(&mut host);
+    let stop =
+        |host: &Host, args: &str| Outcome::from(host.command(args).env_remove("PEERMON_SOCKET").output().unwrap());
+    let stop_own = format!("daemon --user --stop -l {CLIENT_PORT}");
     assert_eq!(stop(&host, "daemon --stop -l 9").code, Some(2), "--user is required");
     let other = stop(&host, "daemon --user --stop -l 8");
     assert!(other.code == Some(0) && other.stderr.contains("no private daemon with client port 8"), "{other:?}");
     assert_eq!(host.run("query --health").code, Some(0));
     host.signal(Signal::SIGSTOP);
-    let stopped = stop(&host, "daemon --user --stop -l 9");
+    let stopped = stop(&host, &stop_own);
     assert!(stopped.code == Some(0) && stopped.stderr.contains("stopped"), "{stopped:?}");
-    assert!(host.daemon.take().unwrap().wait().unwrap().success());
-    assert!(stop(&host, "daemon --user --stop -l 9").stderr.contains("no private daemon"));
+    assert_eq!(host.daemon.take().unwrap().wait(), Some(0));
+    assert!(stop(&host, &stop_own).stderr.contains("no private daemon"));
 }
 
 #[test]

@@ -17,11 +17,11 @@ gpus=$(echo /tmp/peermon-demo-*/node2/sysfs/class/drm)
 use_gpu() { echo "$2" >"$gpus/card$1/device/gpu_busy_percent"; }
 "#;
 
-/// Returns a lab in which node2 has four GPUs, `free` of them idle.
+/// Returns a lab in which `free` of node2's GPUs 1 to 3 are idle. The demo itself has reserved GPU 0.
 fn lab_with_free_gpus(free: usize) -> Option<Lab> {
     let lab = Lab::new()?;
-    let gpus = (0..4).map(|gpu| {
-        let (busy, used) = if gpu < free { (0, 0) } else { (93, 40_u64 << 30) };
+    let gpus = (1..4).map(|gpu| {
+        let (busy, used) = if gpu <= free { (0, 0) } else { (93, 40_u64 << 30) };
         format!("use_gpu {gpu} {busy}; echo {used} >$gpus/card{gpu}/device/mem_info_vram_used\n")
     });
     lab.stdout_of(&format!("{FREEZE_DEMO}{}", gpus.collect::<String>()));
@@ -63,7 +63,7 @@ fn gpu_sessions_behave_like_ssh_in_every_shell() {
     if skip::unless_installed(&["/usr/bin/zsh", "/usr/bin/tcsh", "/usr/bin/fish"]) {
         return;
     }
-    let Some(lab) = lab_with_free_gpus(4) else { return };
+    let Some(lab) = lab_with_free_gpus(3) else { return };
     for shell in ["/bin/bash", "/bin/dash", "/usr/bin/zsh", "/usr/bin/fish", "/usr/bin/tcsh"] {
         lab.stdout_of(&format!(
             "umount /etc/passwd 2>/dev/null; sed 's#^\\(root:.*\\):[^:]*$#\\1:{shell}#' /etc/passwd >/tmp/passwd\n\
@@ -90,11 +90,11 @@ fn gpu_sessions_behave_like_ssh_in_every_shell() {
         assert!(!reserved_ssh.stderr.contains("warning"), "{shell}: {reserved_ssh:?}");
         let run_output = lab.stdout_of(r#"peermon run -- printf '%s|' 'a b' '' '$x' "it's!" '*' "$(printf 'a\n\\')""#);
         assert_eq!(run_output, "a b||$x|it's!|*|a\n\\|", "{shell}");
-        wait_for_free_gpus(&lab, 4);
+        wait_for_free_gpus(&lab, 3);
         assert!(plain_ssh.stdout.ends_with("node2|") && plain_ssh.code == Some(7), "{shell}: {plain_ssh:?}");
         assert_eq!(
             lab.stdout_of("eval \"$(smarterSSH --gpu 1 --print -- 'echo $ROCR_VISIBLE_DEVICES')\""),
-            "0\n",
+            "1\n",
             "{shell}"
         );
         // A login gets a terminal of the same type and size.
@@ -103,7 +103,7 @@ fn gpu_sessions_behave_like_ssh_in_every_shell() {
         let screen = lab
             .shell(&format!("{lines} | env TERM=vt220 timeout 30 script -qec '{login}' /dev/null; echo code $?"))
             .stdout;
-        let has_all = ["got:0:vt220", "33 99", "code 3"].iter().all(|expected| screen.contains(expected));
+        let has_all = ["got:1:vt220", "33 99", "code 3"].iter().all(|expected| screen.contains(expected));
         assert!(has_all, "{shell}: {screen}");
     }
 }

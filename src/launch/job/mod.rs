@@ -2,7 +2,6 @@
 //!
 //! The [`caller`] and the [`target`] share only the [`frames`] of the job channel, the [`ticket`] that describes a grant,
 //! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running.
-#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 pub mod caller;
 mod find_daemon;

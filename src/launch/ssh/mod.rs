@@ -1,5 +1,4 @@
 //! Builds ssh command lines and connects to the chosen host.
-#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 pub mod alias;
 mod banner;

@@ -279,7 +279,7 @@ fn check_serves_with_blocked_log(lab: &Lab, daemon: &mut RedirectedDaemon) {
     check_hang_is_reported(&lab[0], "writing the log to stderr", "daemon");
     daemon.signal(Signal::SIGTERM);
     eventually_within(SECOND + SECOND / 2, || {
-        ensure(!daemon.0.try_wait().unwrap().is_none(), "the daemon did not exit on SIGTERM")
+        ensure(daemon.0.try_wait().unwrap().is_some(), "the daemon did not exit on SIGTERM")
     });
     assert_eq!(daemon.0.wait().unwrap().code(), Some(0));
 }
