@@ -22,7 +22,7 @@ const EXAMPLES: &[(&str, &str)] = &[
         "parallel -j8 peermon run --gpu 1 -- python train.py --seed {} ::: {1..100}",
         "Run 100 jobs, eight at a time, each on its own GPU.",
     ),
-    ("peermon run --gpu 1 -- sh -c 'nohup python train.py >log 2>&1 &'", "Start a job that outlives its caller."),
+    ("peermon run --gpu 1 -- sh -c 'nohup python -u train.py >log 2>&1 &'", "Start a job that outlives its caller."),
 ];
 
 /// `peermon run`
