@@ -142,13 +142,12 @@ impl<'a> Launcher<'a> {
         self.exclusions.exclude(host, failure);
     }
 
-    /// Returns the grants and avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect`] waits.
-    pub fn postpone(&mut self, host: NodeId, failure: Failure, reserver: &mut ReservationRequester) {
+    /// Avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect`] waits.
+    pub fn postpone(&mut self, host: NodeId, failure: Failure) {
         if !self.exclusions.has_failed(host) {
             self.console.warn(format_args!("{}; trying again", failure.message));
         }
         self.exclusions.exclude_temporarily(host, failure);
-        self.release_reservations(reserver);
     }
 
     /// Applies `[ssh] names` and `--sticky`.
@@ -202,7 +201,7 @@ impl<'a> Launcher<'a> {
         if !reserver.needs_reservation() {
             return self.connect_first_reachable(&hosts).or_else(|failure| {
                 self.skip_unreachable(&hosts, &failure, reserver, round.client)?;
-                round.is_daemon_outage = true;
+                round.are_hosts_unreachable = true;
                 Err(failure)
             });
         }
@@ -212,7 +211,8 @@ impl<'a> Launcher<'a> {
             let Some(grant) = reserver.request_reservation(round.client, host, self.console) else { continue };
             match self.connect_first_reachable(&[host]) {
                 Ok(connection) => {
-                    reserver.cancel(round.client, |id| id != host.id);
+                    // The login may still fail.
+                    reserver.release_keeping_queue_position(round.client, |id| id != host.id);
                     return Ok(Connection { grant: Some(grant), ..connection });
                 }
                 Err(failure) => {
@@ -222,7 +222,7 @@ impl<'a> Launcher<'a> {
             }
         }
         let failure = last_failure.filter(|_| !reserver.may_be_granted_later());
-        round.is_daemon_outage = failure.is_some();
+        round.are_hosts_unreachable = failure.is_some();
         Err(failure.unwrap_or_else(|| reserver.refusal_error(round.table)))
     }
 
@@ -337,7 +337,7 @@ impl<'a> Launcher<'a> {
 }
 
 fn fail_round(round: &mut SelectionRound<'_>, exclusion: &Exclusion) -> Failure {
-    round.is_daemon_outage = exclusion.is_temporary();
+    round.are_hosts_unreachable = exclusion.is_temporary();
     exclusion.failure.clone()
 }
 

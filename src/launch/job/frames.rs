@@ -176,7 +176,7 @@ pub(crate) enum JobEnd {
     Signalled(i32),
     NoDirectory(String),
     SetupFailed(String),
-    /// The GPUs could not be reserved, but another attempt may succeed. Since version 2.
+    /// The host's daemon did not answer or hold the GPUs, but another attempt may succeed. Since version 2.
     NotReserved(String),
     /// The worker was not started, because it would have been withdrawn at once.
     Declined(WithdrawalReason),

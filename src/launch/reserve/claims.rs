@@ -127,7 +127,7 @@ impl ReservationRequester {
             grants.push((next.host.id, grant));
             reserved.push(*next);
             if is_enough(&reserved) {
-                self.cancel(client, |host| grants.iter().all(|(id, _)| *id != host));
+                self.release_keeping_queue_position(client, |host| grants.iter().all(|(id, _)| *id != host));
                 return Ok(grants);
             }
         }

@@ -68,7 +68,7 @@ pub(crate) struct SelectionRound<'a> {
     pub table: &'a HostTable,
     pub ranking: Ranking<'a>,
     /// Set if the round fails only because hosts cannot be reached at present.
-    pub is_daemon_outage: bool,
+    pub are_hosts_unreachable: bool,
 }
 
 /// One command's request, from the first claim to the last.
@@ -177,7 +177,7 @@ impl ReservationRequester {
                 client: &mut client,
                 table: &table,
                 ranking: query.rank(&table),
-                is_daemon_outage: false,
+                are_hosts_unreachable: false,
             };
             match attempt(self, &mut round) {
                 Ok(value) => return Ok((value, HostTableReply { client, table, warnings: Vec::new() })),
@@ -252,12 +252,12 @@ impl ReservationRequester {
     fn end_round(
         &mut self,
         query: &HostQuery,
-        SelectionRound { client, ranking, is_daemon_outage, .. }: &mut SelectionRound<'_>,
+        SelectionRound { client, ranking, are_hosts_unreachable, .. }: &mut SelectionRound<'_>,
         failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
-        let lacks_hosts = !*is_daemon_outage && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
-        let is_retryable = lacks_hosts || *is_daemon_outage && self.wait_limit != WaitLimit::None;
+        let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
+        let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_queued |= lacks_hosts;
         if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
             let filtered_out = ranking.filtered_out().filter(|host| self.has_requested_gpus(host) == Some(true));

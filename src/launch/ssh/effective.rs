@@ -23,6 +23,10 @@ pub(crate) struct EffectiveConfig {
     pub user: Option<String>,
     /// `RemoteCommand`
     pub remote_command: Option<String>,
+    /// Whether `LogLevel` hides errors.
+    pub is_quiet: bool,
+    /// Whether a local, remote or dynamic forwarding is configured.
+    pub has_port_forwards: bool,
     /// `Port`
     pub port: u16,
     /// `AddressFamily`
@@ -122,6 +126,8 @@ impl EffectiveConfig {
             key_alias: value("hostkeyalias").map(str::to_owned),
             user: value("user").map(str::to_owned),
             remote_command: value("remotecommand").map(str::to_owned),
+            is_quiet: matches!(value("loglevel"), Some("QUIET" | "SILENT" | "FATAL")),
+            has_port_forwards: ["localforward", "remoteforward", "dynamicforward"].into_iter().any(is_set),
             port: port.unwrap_or(SSH_PORT),
             family,
             keep_alive: value("tcpkeepalive") != Some("no"),

@@ -20,6 +20,22 @@ const NETWORK_ERROR_MESSAGES: [&str; 13] = [
     "read from master failed",
 ];
 
+/// How ssh and the connection helper begin such messages. A server's banner can contain the same phrases.
+const MESSAGE_PREFIXES: [&str; 12] = [
+    "ssh",
+    "kex_",
+    "banner exchange",
+    "Connection ",
+    "Timeout,",
+    "client_loop",
+    "packet_",
+    "mux_",
+    "channel ",
+    "read",
+    "Read ",
+    "peermon",
+];
+
 /// The cause of a failed login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LoginError {
@@ -36,16 +52,22 @@ pub(crate) enum LoginError {
 impl LoginError {
     pub fn from_messages(messages: &str) -> Self {
         let contains = |text| messages.contains(text);
-        let network_line = messages.lines().find(|line| NETWORK_ERROR_MESSAGES.iter().any(|text| line.contains(text)));
+        let network_line = messages
+            .lines()
+            .filter(|line| MESSAGE_PREFIXES.iter().any(|prefix| line.starts_with(prefix)))
+            .find(|line| NETWORK_ERROR_MESSAGES.iter().any(|text| line.contains(text)));
         if contains("IDENTIFICATION HAS CHANGED") || contains("REVOKED HOST KEY") {
             Self::ChangedHostKey
         } else if contains("Host key verification failed") {
             Self::UnknownHostKey
         } else if contains("Permission denied (") || contains("Too many authentication failures") {
             Self::Denied
+        } else if contains("administratively prohibited") || contains("not found") {
+            // A jump host or a ProxyCommand that can never work.
+            Self::Other
         } else if let Some(line) = network_line {
             Self::Network(line.trim().to_owned())
-        } else if contains("Connection closed by") {
+        } else if contains("Connection closed by") || messages.trim().is_empty() {
             Self::Closed
         } else {
             Self::Other
@@ -98,6 +120,9 @@ mod tests {
                 "ada@gate: Permission denied (publickey).\r\nkex_exchange_identification: Connection closed",
                 LoginError::Denied,
             ),
+            ("Idle sessions are timed out.\nConnection closed by 192.0.2.1 port 22\r\n", LoginError::Closed),
+            ("sh: 1: exec: proxy: not found\nkex_exchange_identification: Connection closed", LoginError::Other),
+            ("", LoginError::Closed),
             ("Connection closed by 192.0.2.1 port 22\r\n", LoginError::Closed),
             ("command-line: line 0: Bad configuration option: prot\r\n", LoginError::Other),
             (

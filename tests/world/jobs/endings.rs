@@ -32,6 +32,12 @@ exits 1 '' ended "$(<background)"
 kill "$(<background)"
 available
 same "$(peermon run -- sh -c '(sleep 2; echo late) & exit 0')" late
+# A tee that only waits for a slow reader delivers the last lines.
+{ peermon run -- bash -c 'exec > >(tee copy); head -c 9M /dev/zero; echo last; exit 1' || true; } |
+    python3 -c 'import sys, time
+for part in range(18): sys.stdin.buffer.read(1 << 19); time.sleep(1.3 * (part > 8))
+print(sys.stdin.buffer.read().decode(), end="")' >output
+same "$(<output)" last
 "#);
 }
 

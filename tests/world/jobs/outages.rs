@@ -150,3 +150,31 @@ same "$(grep -c 'Permission denied' errors)" 1
 SSH_AUTH_SOCK=/tmp/gone exits 255 'agent is gone' peermon run --exclude node3 -- true
 "#);
 }
+
+#[test]
+fn job_moves_on_if_its_host_dies_during_the_login() {
+    run_on_network(
+        r#"
+start_network 0 0
+echo '[ -e /tmp/first ] || { echo $HOST_NUMBER >/tmp/first; sleep 300; }' >~/.bashrc
+timeout 100 peermon run -- printenv HOST_NUMBER >host &
+eventually test -s /tmp/first
+power_off "$(</tmp/first)"
+wait $!
+[ "$(<host)" != "$(</tmp/first)" ]
+"#,
+    );
+}
+
+#[test]
+fn refused_logins_stop_after_three_hosts() {
+    run(r#"
+start_lab 0 0 0 0 0 0 0
+printf '%s\n' 'PubkeyAuthentication no' 'LogLevel QUIET' >>~/.ssh/config
+for command in 'workers -n 2' 'run -n 2'; do
+    exits 255 'ssh-config prepare' peermon $command -- true
+    # One more login can be under way when the third fails.
+    [ "$(grep -c 'ssh to .* failed' /tmp/lab/stderr.log)" -le 5 ]
+done
+"#);
+}

@@ -54,14 +54,16 @@ pub(crate) fn run(
         let result = match shape {
             SingleOrMultiRank::Single => {
                 run_single(&plan.place(connections.remove(0), Role::Single), &monitor, signals, &plan.console)
+                    .map(|outcome| vec![outcome])
             }
             SingleOrMultiRank::Ranks { gpus_per_host } => {
                 ranks::run(plan, connections, gpus_per_host, &monitor, signals)
             }
         };
         signals.set_subject(None);
-        let (host, outcome) =
+        let mut outcomes =
             result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.cancel_reservations(&mut reserver))?;
+        let (host, outcome) = outcomes.remove(0);
         let start_failure = start_failures.classify(host.id, &outcome);
         let has_run = matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
@@ -77,8 +79,7 @@ pub(crate) fn run(
         }
         match (start_failure, status.failure.clone()) {
             (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
-                launcher.postpone(host.id, failure, &mut reserver);
-                continue;
+                launcher.postpone(host.id, failure)
             }
             (Some(StartFailure::NoPeermon), Some(failure)) => launcher.exclude(host.id, failure),
             (Some(_), Some(failure)) if is_failed_login && failed_logins.len() + 1 < MAX_FAILED_LOGINS => {
@@ -90,6 +91,19 @@ pub(crate) fn run(
                     launcher.cancel_reservations(&mut reserver);
                 }
                 return Ok(status);
+            }
+        }
+        // Other ranks may have been refused at the same time.
+        for (host, outcome) in outcomes {
+            if start_failures.classify(host.id, &outcome) == Some(StartFailure::Refused) {
+                let status = JobStatus::from_outcome(outcome, &host.name, &plan.spec);
+                let Some(failure) = status.failure.clone().filter(|_| failed_logins.len() + 1 < MAX_FAILED_LOGINS)
+                else {
+                    launcher.cancel_reservations(&mut reserver);
+                    return Ok(status);
+                };
+                failed_logins.push(failure.clone());
+                launcher.exclude(host.id, failure);
             }
         }
         launcher.release_reservations(&mut reserver);
@@ -148,7 +162,7 @@ pub(super) fn wait(
                     ));
                 });
             }
-            Liveness::Down => {}
+            Liveness::Down => handle.abandon_login(),
             Liveness::Rebooted => handle.report_reboot(),
         },
         // Ctrl-C must work locally while the host cannot receive it.

@@ -1,8 +1,8 @@
 //! Turns the user's request into a job for one host.
 
 use std::ffi::OsString;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{env, io};
 
 use nix::unistd::{Uid, User};
 
@@ -62,6 +62,9 @@ impl JobPlan {
         if self.is_watched && self.spec.terminal.is_none() {
             // Python would buffer its output, because it sees a pipe.
             variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
+        }
+        if let Some(terminal_type) = env::var_os("TERM").filter(|_| self.spec.terminal.is_some()) {
+            variables.insert(0, ("TERM".into(), terminal_type));
         }
         let ticket = grant.and_then(|grant| ReservationTicket::new(host.id, grant, self.gpus_by_uuid, &self.daemon));
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.devices, false));

@@ -28,15 +28,16 @@ enum Event {
     Signal(Signal),
 }
 
-/// Waits for all copies. Returns the first that failed, or rank 0 if none did. `gpus` is the number on each host.
+/// Waits for all copies. Returns those that failed, in the order of their failure, or rank 0 if none did. `gpus` is the
+/// number on each host.
 pub(super) fn run(
     plan: &JobPlan,
     connections: Vec<Connection>,
     gpus: Option<usize>,
     monitor: &Arc<HostMonitor>,
     signals: &SignalRelay,
-) -> io::Result<(HostView, JobOutcome)> {
-    let mut hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
+) -> io::Result<Vec<(HostView, JobOutcome)>> {
+    let hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
     let ((sender, events), mut jobs) = (channel::unbounded(), Vec::new());
     let signal_sender = sender.clone();
     signals.forward_to(move |signal| signal_sender.send(Event::Signal(signal)).is_ok());
@@ -45,8 +46,8 @@ pub(super) fn run(
         placed.spec.variables.splice(..0, rendezvous::variables(&hosts, rank, gpus));
         jobs.push(start(rank, placed, hosts.len() > 1, sender.clone(), Arc::clone(monitor), plan.console.clone())?);
     }
-    let (rank, outcome) = coordinate(&jobs, &hosts, &events, &plan.console);
-    Ok((hosts.swap_remove(rank), outcome))
+    let outcomes = coordinate(&jobs, &hosts, &events, &plan.console);
+    Ok(outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect())
 }
 
 fn start(
@@ -72,15 +73,16 @@ fn coordinate(
     hosts: &[HostView],
     events: &Receiver<Event>,
     console: &Console,
-) -> (usize, JobOutcome) {
+) -> Vec<(usize, JobOutcome)> {
     let stop_all = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
     let (mut not_ready, mut running) = (jobs.len(), jobs.len());
-    let (mut port, mut first_failure, mut is_stopping) = (None, None, false);
+    let (mut port, mut failures, mut has_started, mut is_stopping) = (None, Vec::new(), false, false);
     while running > 0 {
         match events.recv().expect("the caller has a sender") {
             Event::Ready(offered_port) => {
                 (not_ready, port) = (not_ready - 1, port.or(offered_port));
                 if let Some(port) = port.filter(|_| not_ready == 0 && !is_stopping) {
+                    has_started = true;
                     jobs.iter().for_each(|job| job.start(port));
                 }
             }
@@ -88,7 +90,7 @@ fn coordinate(
                 is_stopping = true;
                 stop_all(signal);
                 if not_ready > 0 {
-                    first_failure = Some((0, JobOutcome::Cancelled(signal)));
+                    failures.insert(0, (0, JobOutcome::Cancelled(signal)));
                 }
             }
             Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running -= 1,
@@ -107,9 +109,31 @@ fn coordinate(
                         _ => {}
                     }
                 }
-                first_failure.get_or_insert((rank, outcome));
+                // This rank never started, but others may have, so the job must not be repeated.
+                let is_too_late = has_started && matches!(outcome, JobOutcome::Interrupted);
+                failures.push((rank, if is_too_late { JobOutcome::Disconnected } else { outcome }));
             }
         }
     }
-    first_failure.unwrap_or((0, JobOutcome::Ended(JobEnd::Exited(0))))
+    if failures.is_empty() { vec![(0, JobOutcome::Ended(JobEnd::Exited(0)))] } else { failures }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupted_rank_is_retried_only_if_no_rank_started() {
+        let first_outcome = |last_ready: Option<Event>| {
+            let (sender, events) = channel::unbounded();
+            let finished = [Event::Finished(0, JobOutcome::Interrupted), Event::Finished(1, JobOutcome::Disconnected)];
+            for event in [Event::Ready(Some(29_500))].into_iter().chain(last_ready).chain(finished) {
+                assert!(sender.send(event).is_ok());
+            }
+            let jobs = [JobHandle::disconnected(), JobHandle::disconnected()];
+            coordinate(&jobs, &[], &events, &Console::new("test")).remove(0).1
+        };
+        assert!(matches!(first_outcome(None), JobOutcome::Interrupted));
+        assert!(matches!(first_outcome(Some(Event::Ready(None))), JobOutcome::Disconnected));
+    }
 }

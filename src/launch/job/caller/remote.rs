@@ -100,6 +100,8 @@ pub(super) enum Event {
     Send(ControlMessage),
     /// Ends the wait with this outcome, if the connection is silent too.
     GiveUp(JobOutcome),
+    /// Ends the wait if the connection is silent and the command cannot have started.
+    AbandonLogin,
     StreamFailed(io::Error),
     Stop(Signal),
     Finished(JobOutcome),
@@ -110,6 +112,17 @@ pub(super) enum Event {
 pub(crate) struct JobHandle(Sender<Event>);
 
 impl JobHandle {
+    /// The handle of a job that is over.
+    #[cfg(test)]
+    pub(super) fn disconnected() -> Self {
+        Self(channel::unbounded().0)
+    }
+
+    /// Gives the job up if its connection is silent and its command cannot have started.
+    pub(super) fn abandon_login(&self) {
+        let _ = self.0.send(Event::AbandonLogin);
+    }
+
     /// Sends `signal` to the job's processes, and `KILL` after the grace period. Returns false if the job is over.
     pub fn stop(&self, signal: Signal) -> bool {
         self.0.send(Event::Stop(signal)).is_ok()
@@ -252,6 +265,7 @@ impl RemoteJob {
                 Ok(Event::JobNotice(notice)) => notify(notice),
                 Ok(Event::Send(message)) => self.send(message),
                 Ok(Event::GiveUp(outcome)) if is_overdue => break outcome,
+                Ok(Event::AbandonLogin) if is_overdue && self.cannot_have_started() => break JobOutcome::Interrupted,
                 Err(_) if is_overdue => notify(JobNotice::Overdue),
                 Ok(Event::StreamFailed(error)) if failure.is_none() => {
                     failure = Some(error);
@@ -265,7 +279,7 @@ impl RemoteJob {
                     stop.get_or_insert((signal, now));
                 }
                 Ok(Event::Finished(outcome)) => break outcome,
-                Ok(Event::StreamFailed(_) | Event::GiveUp(_)) | Err(_) => {}
+                Ok(Event::StreamFailed(_) | Event::GiveUp(_) | Event::AbandonLogin) | Err(_) => {}
             }
             let silence = if is_writing { Duration::ZERO } else { now.since(last_contact) };
             let is_logging_in = self.unopened_control_channel.is_some();
@@ -293,16 +307,19 @@ impl RemoteJob {
                 });
             }
         };
-        let cannot_have_started = self.awaits_start_permission || self.unopened_control_channel.is_some();
         Some(match (failure, outcome) {
             (Some(error), _) => JobOutcome::StreamFailed(error),
             (None, JobOutcome::Disconnected | JobOutcome::TimedOut | JobOutcome::HostDown | JobOutcome::Rebooted)
-                if cannot_have_started =>
+                if self.cannot_have_started() =>
             {
                 JobOutcome::Interrupted
             }
             (None, outcome) => outcome,
         })
+    }
+
+    fn cannot_have_started(&self) -> bool {
+        self.awaits_start_permission || self.unopened_control_channel.is_some()
     }
 
     fn send(&mut self, message: ControlMessage) {

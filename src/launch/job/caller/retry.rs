@@ -14,6 +14,9 @@ pub(crate) const MAX_FAILED_LOGINS: usize = 3;
 /// How often a host may close the connection without a reason before that counts as a refusal.
 const MAX_UNEXPLAINED_DISCONNECTS: u32 = 2;
 
+/// How often a host that gossip reports as up may fail to hold its own grant. Each attempt outlasts a daemon restart.
+const MAX_FAILED_TAKEOVERS: u32 = 5;
+
 /// Why a job is known not to have started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartFailure {
@@ -31,6 +34,7 @@ pub(crate) enum StartFailure {
 #[derive(Default)]
 pub(crate) struct StartFailures {
     unexplained_disconnects: BTreeMap<NodeId, u32>,
+    failed_takeovers: BTreeMap<NodeId, u32>,
 }
 
 impl StartFailures {
@@ -46,11 +50,17 @@ impl StartFailures {
                 }
                 _ => StartFailure::Refused,
             }),
-            JobOutcome::Interrupted | JobOutcome::Ended(JobEnd::NotReserved(_)) => Some(StartFailure::Temporary),
+            JobOutcome::Interrupted => Some(StartFailure::Temporary),
+            JobOutcome::Ended(JobEnd::NotReserved(_)) => {
+                let count = self.failed_takeovers.entry(host).or_default();
+                *count += 1;
+                (*count <= MAX_FAILED_TAKEOVERS).then_some(StartFailure::Temporary)
+            }
             JobOutcome::LoginTimedOut => Some(StartFailure::Hung),
             JobOutcome::NoSupervisor => Some(StartFailure::NoPeermon),
             _ => {
                 self.unexplained_disconnects.remove(&host);
+                self.failed_takeovers.remove(&host);
                 None
             }
         }

@@ -37,9 +37,13 @@ impl Transport {
             (!may_prompt, "BatchMode=yes"),
             // Before OpenSSH 7.6, this option is an error.
             (config.remote_command.is_some(), "RemoteCommand=none"),
+            // ssh's messages are the only sign of why a login failed.
+            (config.is_quiet, "LogLevel=ERROR"),
             (true, "PermitLocalCommand=no"),
             (true, "ForwardX11=no"),
             (!has_forwards, "ClearAllForwardings=yes"),
+            // ssh cannot clear only the configured forwardings, but a port in use must not fail the job.
+            (!forwards.is_empty() && config.has_port_forwards, "ExitOnForwardFailure=no"),
             // A shared connection would keep the port after the job has ended.
             (has_forwards, "ControlPath=none"),
         ];

@@ -17,6 +17,9 @@ use crate::launch::job::frames::{
 /// The number of threads that are waiting for the caller to accept output.
 static BLOCKED_RELAYS: AtomicUsize = AtomicUsize::new(0);
 
+/// The bytes of output that have been read from the job.
+static RELAYED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
 pub(super) enum Event {
     Contact,
     Disconnected,
@@ -56,6 +59,7 @@ pub(super) fn send_heartbeats() {
 pub(super) fn relay(mut output: impl Read, to_report: fn(ByteBuf) -> Report) -> Event {
     while let Ok(Some(bytes)) = frames::read_chunk(&mut output) {
         BLOCKED_RELAYS.fetch_add(1, Ordering::Relaxed);
+        RELAYED_BYTES.fetch_add(bytes.len(), Ordering::Relaxed);
         // Keep reading if the caller is gone, so that the job can still print while it shuts down.
         let _ = send(&to_report(bytes));
         BLOCKED_RELAYS.fetch_sub(1, Ordering::Relaxed);
@@ -66,6 +70,10 @@ pub(super) fn relay(mut output: impl Read, to_report: fn(ByteBuf) -> Report) -> 
 /// Whether output is waiting for the caller to accept it.
 pub(super) fn is_output_blocked() -> bool {
     BLOCKED_RELAYS.load(Ordering::Relaxed) > 0
+}
+
+pub(super) fn relayed_bytes() -> usize {
+    RELAYED_BYTES.load(Ordering::Relaxed)
 }
 
 /// Passes the caller's input to the job. A chunk of `None` ends it.

@@ -21,7 +21,7 @@ use super::host_watch::WithdrawalMonitor;
 use super::takeover::{TakeoverError, take_over_reservation};
 use super::terminal;
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
-use crate::launch::job::find_daemon::DaemonLocator;
+use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::frames::{JobEnd, JobSpec, ProcessSettings, Report, Role};
 use crate::launch::job::rendezvous;
 use crate::os::process::background::JOB_ENV_VAR;
@@ -183,8 +183,10 @@ fn await_start(
             rendezvous::set_port(command, request_permission(reserved.as_ref().map(|(_listener, port)| *port))?);
         }
         Role::Worker { daemon, .. } => {
-            let watch =
-                WithdrawalMonitor::new(daemon.clone()).map_err(|error| JobEnd::SetupFailed(error.to_string()))?;
+            let watch = WithdrawalMonitor::new(daemon.clone()).map_err(|error| match error {
+                FindDaemonError::NoResponse if spec.version >= 2 => JobEnd::NotReserved(error.to_string()),
+                _ => JobEnd::SetupFailed(error.to_string()),
+            })?;
             if let Some(reason) = watch.withdrawal_reason() {
                 return Err(JobEnd::Declined(reason));
             }

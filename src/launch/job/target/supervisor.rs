@@ -36,6 +36,12 @@ const OUTPUT_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest wait for a slow reader to take a terminal's last output. A background process may never stop writing.
 const TERMINAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The output that a failed command's helpers may still deliver to a slow reader: several times what their pipes hold.
+const OUTPUT_AFTER_FAILURE_MAX: usize = 1 << 20;
+
+/// Time for killed processes to end. Those of root, or in a hung file system, never do.
+const KILL_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Reads a job from standard input and supervises it.
 pub(crate) fn supervise() -> io::Result<()> {
     writeln!(io::stdout(), "{GREETING}")?;
@@ -100,6 +106,7 @@ enum Phase {
     /// The command has failed. At the deadline, the processes that still have its output open are stopped.
     Failed {
         deadline: Timestamp,
+        output_limit: usize,
     },
     /// The `--retire` command is running.
     Retiring {
@@ -148,7 +155,12 @@ impl Supervisor {
             Phase::Running | Phase::Failed { .. } if self.end.is_some() && self.open_outputs == 0 => {
                 self.phase = Phase::Done;
             }
-            Phase::Failed { deadline } if deadline <= now => {
+            Phase::Failed { output_limit, .. }
+                if channel::is_output_blocked() && channel::relayed_bytes() < output_limit =>
+            {
+                self.phase = Phase::Failed { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
+            }
+            Phase::Failed { deadline, .. } if deadline <= now => {
                 let writers: Vec<String> =
                     self.descendants.list(ProcessScope::OutputWriters).into_iter().map(|stat| stat.comm).collect();
                 if let [first, others @ ..] = &writers[..] {
@@ -162,6 +174,10 @@ impl Supervisor {
                 self.stop(ProcessScope::All, Signal::SIGTERM);
             }
             Phase::Stopping { scope, .. } if self.end.is_some() && !self.descendants.is_running(scope) => {
+                self.phase = Phase::Done;
+            }
+            Phase::Stopping { kill_at, .. } if self.end.is_some() && kill_at.after(KILL_TIMEOUT) <= now => {
+                self.warn("some of the job's processes cannot be killed".to_owned());
                 self.phase = Phase::Done;
             }
             Phase::Stopping { scope, kill_at } if kill_at <= now => self.descendants.signal(scope, Signal::SIGKILL),
@@ -239,7 +255,8 @@ impl Supervisor {
         match self.spec.role {
             _ if self.phase != Phase::Running => {}
             Role::Single if has_failed => {
-                self.phase = Phase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT) };
+                let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_FAILURE_MAX);
+                self.phase = Phase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
             Role::Single if self.terminal.is_some() => self.phase = Phase::Done,
             Role::Rank { .. } if has_failed => self.stop(ProcessScope::All, Signal::SIGTERM),

@@ -88,8 +88,10 @@ impl<'a> Pool<'a> {
 
     pub fn demand(&self) -> WorkerDemand {
         let occupied = self.workers.values().map(|worker| worker.host.id).collect();
+        // After too many refusals, only the logins that are under way may finish.
+        let has_given_up = self.hosts_started_on.is_empty() && self.login_refusals.len() >= MAX_FAILED_LOGINS;
         WorkerDemand {
-            target: self.config.count,
+            target: if has_given_up { 0 } else { self.config.count },
             active: self.active().len(),
             occupied_hosts: occupied,
             backoff: self.backoff.clone(),
@@ -123,6 +125,10 @@ impl<'a> Pool<'a> {
             Event::Scale(count) if self.result.is_none() => self.scale(count),
             Event::Shutdown(code) => self.shut_down(code.into()),
             Event::SearchDone(SearchResult::NotNeeded) | Event::Scale(_) => {}
+        }
+        let has_never_started = self.hosts_started_on.is_empty() && self.workers.is_empty();
+        if has_never_started && self.login_refusals.len() >= MAX_FAILED_LOGINS {
+            self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: self.login_refusals.values().next().cloned() });
         }
         self.result.take_if(|_| self.workers.is_empty())
     }
@@ -234,11 +240,7 @@ impl<'a> Pool<'a> {
                 match start_failure {
                     Some(StartFailure::Temporary) => {}
                     Some(StartFailure::Refused) => {
-                        self.login_refusals.extend(status.failure.clone().map(|failure| (host, failure)));
-                        let has_never_started = self.hosts_started_on.is_empty() && self.workers.is_empty();
-                        if has_never_started && self.login_refusals.len() >= MAX_FAILED_LOGINS {
-                            self.shut_down(status);
-                        }
+                        self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
                     }
                     _ if !is_host_fault || self.hosts_started_on.is_empty() => {
                         self.count_failure(worker.retry_round, status, errors)
