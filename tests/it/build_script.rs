@@ -40,3 +40,12 @@ fn commit_is_found_except_in_development_builds() {
                     archive: 9 (HASH)\ntar: 9 (HASH)\ncrate: 9 (HASH)\nmodified: 9 (HASH-dirty)\n";
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{}", String::from_utf8_lossy(&output.stderr));
 }
+
+/// Only an exported archive may hold a hash, or every later archive would name that commit.
+#[test]
+fn checkout_keeps_commit_placeholder() {
+    let project = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    if project.join(".git").exists() {
+        assert_eq!(std::fs::read_to_string(project.join("packaging/COMMIT")).unwrap(), "$Format:%H$\n");
+    }
+}
