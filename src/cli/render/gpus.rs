@@ -31,6 +31,12 @@ pub struct GpuRow {
     pub memory_total_bytes: Option<u64>,
     /// Memory that programs use, rounded up.
     pub memory_used_bytes: Option<u64>,
+    /// Free memory, which excludes what the driver keeps.
+    #[serde(skip)]
+    pub memory_free_bytes: Option<u64>,
+    /// Whether the kernel has suspended it.
+    #[serde(skip)]
+    pub asleep: bool,
     /// Utilisation.
     pub utilization_percent: Option<u8>,
     /// The core temperature.
@@ -93,6 +99,8 @@ impl GpuRow {
             mig: gpu.mig,
             memory_total_bytes: gpu.memory_total_bytes,
             memory_used_bytes,
+            memory_free_bytes: gpu.memory_free_bytes,
+            asleep: gpu.asleep,
             utilization_percent: gpu.utilization_percent,
             temperature_celsius: gpu.temperature_celsius,
             state,

@@ -4,6 +4,7 @@ mod drivers;
 mod encoding;
 mod hardware;
 mod listing;
+mod metrics;
 mod requests;
 
 use peermon::facts::{Gpu, Gpus, HostFacts};

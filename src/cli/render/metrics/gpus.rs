@@ -18,13 +18,13 @@ pub(super) const METRICS: &[Metric] = &[
                 let (mig, note) = (gpu.mig.to_string(), gpu.note.unwrap_or_default());
                 (gpu_labels(gpu, &[("vendor", gpu.vendor.as_str()), ("mig", &mig), ("note", note)]), 1.0)
             };
-            rows(host).iter().map(sample).collect()
+            uniquely_numbered_rows(host).iter().map(sample).collect()
         },
     },
     Metric {
         name: "peermon_gpu_state",
         help: "1 for the current state of a GPU",
-        samples: |host| rows(host).iter().flat_map(state_samples).collect(),
+        samples: |host| uniquely_numbered_rows(host).iter().flat_map(state_samples).collect(),
     },
     Metric {
         name: "peermon_gpu_state_duration_seconds",
@@ -34,7 +34,9 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_gpu_utilization_ratio",
         help: "Fraction of the time in which a GPU was working",
-        samples: |host| per_gpu(host, |gpu| Some(f64::from(gpu.utilization_percent?) / 100.0)),
+        samples: |host| {
+            per_gpu(host, |gpu| Some(f64::from(gpu.utilization_percent.or(gpu.asleep.then_some(0))?) / 100.0))
+        },
     },
     Metric {
         name: "peermon_gpu_memory_total_bytes",
@@ -49,12 +51,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_gpu_memory_free_bytes",
         help: "Free memory of a GPU that has not failed",
-        samples: |host| {
-            per_gpu(host, |gpu| {
-                let free = gpu.memory_total_bytes?.saturating_sub(gpu.memory_used_bytes?);
-                (gpu.state != GpuState::Failed).then_some(free as f64)
-            })
-        },
+        samples: |host| per_gpu(host, |gpu| (gpu.state != GpuState::Failed).then_some(gpu.memory_free_bytes? as f64)),
     },
     Metric {
         name: "peermon_gpu_temperature_celsius",
@@ -64,9 +61,20 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_gpu_user_share_ratio",
         help: "Share of a GPU that a user has reserved or is using; its users have equal shares",
-        samples: |host| rows(host).iter().flat_map(user_samples).collect(),
+        samples: |host| uniquely_numbered_rows(host).iter().flat_map(user_samples).collect(),
     },
 ];
+
+/// Each vendor's indices start at 0, so a host with several vendors has its GPUs numbered consecutively instead.
+fn uniquely_numbered_rows(host: &HostView) -> Vec<GpuRow> {
+    let mut gpus = rows(host);
+    if gpus.windows(2).any(|pair| pair[0].vendor != pair[1].vendor) {
+        for (position, gpu) in gpus.iter_mut().enumerate() {
+            gpu.index = position;
+        }
+    }
+    gpus
+}
 
 fn gpu_labels(gpu: &GpuRow, more: &[(&str, &str)]) -> String {
     let index = gpu.index.to_string();
@@ -74,7 +82,7 @@ fn gpu_labels(gpu: &GpuRow, more: &[(&str, &str)]) -> String {
 }
 
 fn per_gpu(host: &HostView, value: fn(&GpuRow) -> Option<f64>) -> Vec<Sample> {
-    rows(host).iter().filter_map(|gpu| Some((gpu_labels(gpu, &[]), value(gpu)?))).collect()
+    uniquely_numbered_rows(host).iter().filter_map(|gpu| Some((gpu_labels(gpu, &[]), value(gpu)?))).collect()
 }
 
 fn state_samples(gpu: &GpuRow) -> Vec<Sample> {

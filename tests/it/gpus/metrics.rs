@@ -1,0 +1,36 @@
+//! The Prometheus series of single GPUs.
+
+use peermon::cli::render::metrics;
+use peermon::facts::{Gpu, GpuVendor, Gpus};
+use peermon::model::HostView;
+
+use super::{host_with_gpus, idle_gpu};
+
+/// The lines of the metric `name` for `host`, from the `gpu` label on.
+fn samples(host: &HostView, name: &str) -> Vec<String> {
+    let text = metrics::text(&[host], true, false, std::slice::from_ref(host), None, false);
+    let prefix = format!("peermon_{name}{{instance=\"node1\",");
+    text.lines().filter_map(|line| line.strip_prefix(prefix.as_str())).map(str::to_owned).collect()
+}
+
+#[test]
+fn free_memory_excludes_driver_memory() {
+    let gpu = Gpu { memory_free_bytes: Some(15 << 30), memory_driver_bytes: Some(512 << 20), ..idle_gpu("T4", 16_384) };
+    let host = host_with_gpus(vec![gpu]);
+    let free = Gpus::from_host(&host).unwrap().list[0].memory_free_bytes.unwrap();
+    assert_eq!(samples(&host, "gpu_memory_free_bytes"), [format!(r#"gpu="0",model="T4"}} {free}"#)]);
+}
+
+#[test]
+fn sleeping_gpu_has_zero_utilization() {
+    let host = host_with_gpus(vec![Gpu { asleep: true, utilization_percent: None, ..idle_gpu("T4", 16_384) }]);
+    assert_eq!(samples(&host, "gpu_utilization_ratio"), [r#"gpu="0",model="T4"} 0"#]);
+}
+
+#[test]
+fn mixed_vendors_get_distinct_gpu_labels() {
+    let host = host_with_gpus(vec![idle_gpu("X", 16_384), Gpu { vendor: GpuVendor::Amd, ..idle_gpu("X", 16_384) }]);
+    let lines = samples(&host, "gpu_memory_free_bytes");
+    let labels: Vec<&str> = lines.iter().filter_map(|line| line.split(',').next()).collect();
+    assert_eq!(labels, [r#"gpu="0""#, r#"gpu="1""#]);
+}
