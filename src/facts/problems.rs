@@ -1,5 +1,5 @@
-//! What needs an administrator on a host: failed checks, full disks and failed GPUs. Events, host tables and the
-//! monitoring output all use this list.
+//! What needs an administrator on a host: failed checks, full disks, failed GPUs and isolation. Events, host tables
+//! and the monitoring output all use this list.
 
 use std::fmt;
 
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::checks::{HealthCheckLevel, HealthCheckResult};
 use super::gpus::{DriverFault, GpuUnusableReason, Gpus};
 use super::space::{self, TMP_DIR_NAME};
+use super::{drain_of, is_isolated};
 use crate::model::HostView;
 
 /// How serious a problem is. History files store the variant names.
@@ -39,7 +40,7 @@ impl Severity {
 /// One problem of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Identifies the problem on its host: a check's name, `disk.NAME`, `gpu` for the driver, or `gpu.INDEX`.
+    /// Identifies the problem on its host: a check's name, `disk.NAME`, `gpu` for the driver, `gpu.INDEX` or `isolated`.
     pub name: String,
     /// How serious it is.
     pub severity: Severity,
@@ -55,7 +56,8 @@ impl Problem {
             return Vec::new();
         }
         let checks = Self::from_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
-        let mut problems: Vec<Self> = checks.chain(failed_gpus(host)).chain(full_disks(host)).collect();
+        let mut problems: Vec<Self> =
+            checks.chain(failed_gpus(host)).chain(full_disks(host)).chain(isolation(host)).collect();
         sort_and_deduplicate(&mut problems);
         problems
     }
@@ -105,6 +107,15 @@ fn failed_gpus(host: &HostView) -> Vec<Problem> {
         .chain(cards)
         .map(|(name, message)| Problem { name, severity: Severity::Failing, message })
         .collect()
+}
+
+/// A host that peers exclude because it cannot hear them. In its own table it still accepts work, unless it is drained.
+fn isolation(host: &HostView) -> Option<Problem> {
+    (host.not_offered && is_isolated(host) && drain_of(host).is_none()).then(|| Problem {
+        name: "isolated".to_owned(),
+        severity: Severity::Warning,
+        message: "receives nothing from its peers; check its firewall".to_owned(),
+    })
 }
 
 /// Directories with no space at all, which count even without the disk check. They get that check's names.

@@ -91,6 +91,17 @@ fn peers_know_the_reason() {
 }
 
 #[test]
+fn isolation_is_a_problem_only_for_peers() {
+    let mut fleet = converged_fleet(74, 3, DEFAULT_INTERVAL, 0);
+    fleet.drop_inbound(0).run(seconds(12.0));
+    let sees_problem = |observer: usize| {
+        let problems = facts::Problem::list(&fleet.view(observer, fleet.id(0)).unwrap());
+        problems.iter().any(|problem| problem.name == "isolated" && problem.severity == facts::Severity::Warning)
+    };
+    assert_eq!((sees_problem(0), sees_problem(1)), (false, true));
+}
+
+#[test]
 fn load_changes_do_not_delay_exclusion() {
     let mut fleet = converged_fleet(75, 3, DEFAULT_INTERVAL, 0);
     fleet.drop_inbound(0);
@@ -133,6 +144,42 @@ fn last_running_host_stays_available() {
             restarted.run(seconds(3.0));
             assert_eq!((restarted.live_hosts().count(), restarted.missing_pairs()), (hosts, 0), "after {duration} s");
         }
+    }
+}
+
+/// A converged cluster of 100 hosts in which all but the first `survivors` have just crashed.
+fn fleet_after_mass_failure(survivors: usize) -> Fleet {
+    let mut fleet = converged_fleet(83, 100, DEFAULT_INTERVAL, 0);
+    for host in survivors..100 {
+        fleet.crash(host);
+    }
+    fleet
+}
+
+#[test]
+fn survivors_of_mass_failure_stay_eligible() {
+    for survivors in [2, 3] {
+        let mut fleet = fleet_after_mass_failure(survivors);
+        fleet.run(seconds(600.0));
+        assert_holds_for(&mut fleet, 300.0, &format!("{survivors} survivors"), |fleet| {
+            (0..survivors).all(|observer| (0..survivors).all(|peer| fleet.lists_as_available(observer, fleet.id(peer))))
+        });
+    }
+}
+
+#[test]
+fn end_of_isolation_arrives_without_relays() {
+    let mut fleet = fleet_after_mass_failure(2);
+    let has_outdated_mark = |fleet: &Fleet, observer: usize, peer: usize| {
+        !fleet.summary(peer).unwrap().isolated
+            && fleet.view(observer, fleet.id(peer)).is_some_and(|view| facts::is_isolated(&view))
+    };
+    let mut outdated_seconds = 0;
+    for second in 0..300 {
+        fleet.run(seconds(1.0));
+        let is_outdated = has_outdated_mark(&fleet, 0, 1) || has_outdated_mark(&fleet, 1, 0);
+        outdated_seconds = if is_outdated { outdated_seconds + 1 } else { 0 };
+        assert!(outdated_seconds < 4, "a survivor still sees the mark after {second} s");
     }
 }
 

@@ -61,6 +61,8 @@ pub(crate) struct LocalHost {
     has_duplicate_id: bool,
     /// See [`LocalHost::set_reports_isolation`].
     reports_isolation: bool,
+    /// See [`LocalHost::end_isolation`].
+    isolation_ended_by: Option<NodeId>,
     identity: Identity,
     /// Version of the latest report.
     version: Version,
@@ -93,6 +95,7 @@ impl LocalHost {
             hash_chain: None,
             has_duplicate_id: false,
             reports_isolation: false,
+            isolation_ended_by: None,
             identity,
             version: Version { incarnation: wall_seconds, sequence: 0 },
             metadata_version: Version { incarnation: wall_seconds, sequence: 0 },
@@ -210,6 +213,13 @@ impl LocalHost {
         }
     }
 
+    /// Stops marking reports because `member` was heard, and also sends it the next report directly. It may have got the
+    /// marked report in a handshake, and all relays may be down.
+    pub fn end_isolation(&mut self, member: NodeId, out: &mut Effects) {
+        self.isolation_ended_by = Some(member);
+        self.set_reports_isolation(false, out);
+    }
+
     fn request_sample(&mut self, reason: SampleReason, out: &mut Effects) {
         if self.pending_sample.is_none() {
             out.push(Effect::TakeSample);
@@ -263,6 +273,7 @@ impl LocalHost {
             self.is_metadata_pending |= !is_first;
         }
         self.build_report(cx, out);
+        out.extend(self.isolation_ended_by.take().map(|member| Effect::SendReport(vec![member])));
     }
 
     /// Builds a report from the latest sample. The version increases even if the metrics are unchanged, because it

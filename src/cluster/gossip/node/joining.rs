@@ -42,9 +42,9 @@ impl Node {
     }
 
     /// Records contact with a member, and resyncs if that ends isolation.
-    pub(super) fn record_member_contact(&mut self, now: Timestamp) {
+    pub(super) fn record_member_contact(&mut self, now: Timestamp, member: NodeId) {
         if self.reports_isolation() {
-            self.with_components(now, |components, _, out| components.local_host.set_reports_isolation(false, out));
+            self.with_components(now, |components, _, out| components.local_host.end_isolation(member, out));
         }
         if self.components.discovery.record_member_contact(now) {
             self.out.push(NodeOutput::Event(Event::Reconnected));

@@ -220,7 +220,7 @@ impl Node {
             if matches!(message, Message::Pong { .. }) {
                 self.record_reply(id);
             }
-            self.record_member_contact(now);
+            self.record_member_contact(now, id);
             self.record_contact(now, id);
         }
         match message {
