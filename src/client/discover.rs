@@ -77,8 +77,11 @@ pub(super) fn format_attempts(attempts: &[Attempt]) -> String {
 }
 
 /// The client port of the user's `peermon net up` network, if its daemon runs on this host and the default daemon does
-/// not. It applies only if the user has named no daemon.
+/// not. It applies only if the user has named no daemon and no system daemon is installed, which may only be restarting.
 pub(crate) fn fallback_port(environment: &Environment) -> Option<Port> {
+    if environment.system_config_folder().exists() {
+        return None;
+    }
     let port = deployment::client_port(environment).filter(|port| *port != Port::CLIENT)?;
     // A daemon that is too busy to accept a connection still exists.
     let is_busy = |attempt: &Attempt| match &attempt.why {

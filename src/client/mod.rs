@@ -98,8 +98,8 @@ pub enum ClientError {
 
 impl Client {
     /// Connects to the daemon selected by `PEERMON_SOCKET`, `PEERMON_CLIENT_PORT` or the user's and the system's
-    /// `peermon.toml`. The default is the local daemon with client port 1981 or, if there is none, that of the user's
-    /// `peermon net up` network.
+    /// `peermon.toml`. The default is the local daemon with client port 1981 or, if none runs and no system daemon is
+    /// installed, that of the user's `peermon net up` network.
     pub fn find() -> Result<Self, ClientError> {
         let environment = Environment::of_process();
         let (settings, _) = read_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;

@@ -60,6 +60,8 @@ fn saved_network_is_used_only_as_last_resort() {
         "PEERMON_CLIENT_PORT=1981 peermon query",
         "PEERMON_SOCKET=/nowhere.sock peermon query",
         "peermon query --health",
+        // The configuration directory exists, so a system daemon is installed.
+        "PEERMON_CONFIG_DIR=/usr peermon query",
     ] {
         assert_eq!(on_node1(line).code, Some(3), "{line}");
     }
