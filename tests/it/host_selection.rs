@@ -108,7 +108,7 @@ fn all_option_applies_filters_to_ineligible_hosts() {
 #[test]
 fn drain_refuses_misspelt_host_as_reason() {
     let daemon = FakeDaemon::with_hosts(["gamma", "alpha"].map(crate::rows::host).into());
-    for arguments in ["alpah", "Alpah", "root@alpah", "alpah.example.edu", "gamma alpah", "alpah --until 2h"] {
+    for arguments in ["alpah", "Alpah", "root@alpah", "alpah.example.edu", "alpah --until 2h"] {
         check_failure(&run_against(&daemon, &format!("drain {arguments}")), 2, "unknown host", "");
     }
     check_failure(&run_against(&daemon, "drain alpah"), 2, "use --reason", "did you mean 'alpha'?");

@@ -85,7 +85,8 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     let host_args: Vec<String> = hosts.iter().map(SshHost::host).collect();
     let mut names = table.map(short_names).unwrap_or_default();
     names.extend(host_args.iter().map(String::as_str));
-    if is_host_list(reason, &names) || is_misspelt_host(reason, &names) {
+    // Only a lone word can drain the wrong machine.
+    if is_host_list(reason, &names) || (hosts.is_empty() && is_misspelt_host(reason, &names)) {
         if let (Some(table), Ok(listed)) = (table, parse(&[reason.to_owned()])) {
             check_hosts_known(&listed, table, None).map_err(|failure| Failure {
                 message: format!("{} (if this is the reason, use --reason)", failure.message),
@@ -156,6 +157,13 @@ fn is_digit(char: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reason_after_hosts_may_resemble_a_name() {
+        let hosts = parse(&["node3".to_owned(), "gpu1".to_owned()]).unwrap();
+        assert!(check_reason("gpu", &hosts, None).is_ok());
+        assert!(check_reason("gpu1", &hosts, None).is_err());
+    }
 
     #[test]
     fn host_lists_are_distinguished_from_drain_reasons() {
