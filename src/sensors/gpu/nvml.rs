@@ -177,8 +177,15 @@ impl NvmlReader<'_> {
             None if device.is_display_active().unwrap_or(false) => GraphicsUsage::Desktop,
             None => GraphicsUsage::Unlisted,
         };
-        let compute = self.compute_processes(device, mig, &graphics_processes.unwrap_or_default());
-        let compute = compute.map(|list| processes::jobs(&list, is_exclusive, gpu.memory_total_bytes));
+        let mut graphics_processes = graphics_processes.unwrap_or_default();
+        let compute = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
+            // The display matters only for a process that both computes and draws.
+            let has_display =
+                list.iter().any(|process| process.is_graphics) && device.is_display_active().unwrap_or(false);
+            graphics_processes.retain(|drawing| list.iter().all(|process| process.pid != drawing.pid));
+            list.append(&mut graphics_processes);
+            processes::jobs(&list, has_display, is_exclusive, gpu.memory_total_bytes)
+        });
         let activity = GpuActivity { compute_pids: compute, graphics, used_bytes, is_exclusive };
         let gpu = self.rule.fill_users_and_free_state(self.machine, gpu, &activity);
         Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })

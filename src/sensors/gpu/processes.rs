@@ -33,7 +33,7 @@ impl Process {
 
     /// Compositors and browsers open a compute context too. So does training that renders its own scenes.
     fn may_be_desktop(&self) -> bool {
-        self.is_compute && self.is_graphics && !self.is_named("python")
+        self.is_compute && self.is_graphics && !self.name.is_empty() && !self.is_named("python")
     }
 }
 
@@ -52,11 +52,40 @@ pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
 }
 
 /// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
-pub(super) fn jobs(processes: &[Process], is_exclusive: bool, memory_bytes: Option<u64>) -> Vec<u32> {
+pub(super) fn jobs(
+    processes: &[Process],
+    has_display: bool,
+    is_exclusive: bool,
+    memory_bytes: Option<u64>,
+) -> Vec<u32> {
     let limit = memory_bytes.map_or(DESKTOP_VRAM_BYTES_MAX, |total| DESKTOP_VRAM_BYTES_MAX.min(total / 2));
+    let has_desktop = has_display || processes.iter().any(|process| process.is_graphics && !process.is_compute);
     // In exclusive mode, even a desktop's compute context keeps every job out.
-    let is_desktop = !is_exclusive
+    let is_desktop = has_desktop
+        && !is_exclusive
         && total_bytes(processes.iter().filter(|process| process.may_be_desktop())).is_some_and(|bytes| bytes <= limit);
     let is_exempt = |process: &Process| process.is_idle_mps_server() || (is_desktop && process.may_be_desktop());
     processes.iter().filter(|process| process.is_compute && !is_exempt(process)).map(|process| process.pid).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn drawing_process(pid: u32, name: &str, is_compute: bool) -> Process {
+        Process { pid, name: name.to_owned(), bytes: Some(100 << 20), is_compute, is_graphics: true }
+    }
+
+    #[test]
+    fn exemption_needs_display_or_graphics_process() {
+        let processes = [drawing_process(1, "chromium", true), drawing_process(2, "Xorg", false)];
+        assert_eq!(jobs(&processes[..1], false, false, None), [1]);
+        assert!(jobs(&processes[..1], true, false, None).is_empty());
+        assert!(jobs(&processes, false, false, None).is_empty());
+    }
+
+    #[test]
+    fn process_with_unknown_name_is_a_job() {
+        assert_eq!(jobs(&[drawing_process(1, "", true)], true, false, None), [1]);
+    }
 }

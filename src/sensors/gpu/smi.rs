@@ -184,7 +184,7 @@ fn parse_row(
         _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unlisted,
         _ => GraphicsUsage::Desktop,
     };
-    let compute = list.map(|list| processes::jobs(&list, is_exclusive, gpu.memory_total_bytes));
+    let compute = list.map(|list| processes::jobs(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
     let activity = GpuActivity { compute_pids: compute, graphics, used_bytes: parse_mib(used), is_exclusive };
     let gpu = rule.fill_users_and_free_state(machine, gpu, &activity);
     Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })

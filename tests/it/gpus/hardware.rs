@@ -61,6 +61,12 @@ fn job_on_desktop_gpu_is_busy() {
 }
 
 #[test]
+fn rendering_job_on_headless_gpu_is_busy() {
+    let gpus = Workstation::with_nvidia("gpu T4 16384 200 0 0 0\nprocess C+G 7 200 simulator\n").read_gpus();
+    assert_eq!(states(&gpus), [Busy]);
+}
+
+#[test]
 fn desktop_context_closes_exclusive_gpu() {
     let gpus = Workstation::with_nvidia("gpu T4 16384 30 0 0 3\nprocess C+G 7 30 kwin_wayland\n").read_gpus();
     assert!(gpus.list[0].closed);
