@@ -27,7 +27,7 @@ pub(crate) fn missing_cluster_key_warning(client: &mut Client, environment: &Env
         .ok()?;
     Some(format!(
         "this network is open: anyone who can reach UDP port {} can join it and send false metrics; \
-         run 'peermon query --status' to see how to add a key (shown once a day)",
+         run 'peermon status' to see how to add a key (shown once a day)",
         status.port
     ))
 }

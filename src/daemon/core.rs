@@ -266,7 +266,7 @@ impl CoreThread {
             }
         }
         if housekeeping.reload.check_overdue(now) {
-            error!("reload is blocked reading a file; peermon query --status shows which");
+            error!("reload is blocked reading a file; peermon status shows which");
             notify::notify_ready();
         }
         if housekeeping.clock_jumps.has_jumped() {

@@ -75,7 +75,7 @@ fn evaluate_dropped_datagrams(dropped: u64, received: u64, send_errors: u64, sen
                 "the kernel dropped {dropped} datagrams because the daemon did not read in time ({received} \
              received): the host is overloaded or the port is being flooded"
             ),
-            "sysctl -w net.core.rmem_max=1048576 and restart the daemon; check peermon query --status for \
+            "sysctl -w net.core.rmem_max=1048576 and restart the daemon; check peermon status for \
              rejected traffic",
         );
     }

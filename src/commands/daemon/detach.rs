@@ -84,7 +84,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
         if started.elapsed() > STARTUP_TIMEOUT {
             let message =
                 format!("the daemon (process {}) did not respond within {} s", daemon.id(), STARTUP_TIMEOUT.as_secs());
-            return Err(Failure::new(Exit::NoDaemon, message, "check it again with peermon query --status"));
+            return Err(Failure::new(Exit::NoDaemon, message, "check it again with peermon status"));
         }
         thread::sleep(POLL_INTERVAL);
     }

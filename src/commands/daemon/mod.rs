@@ -124,12 +124,12 @@ fn start_failure(error: StartError) -> Failure {
         StartError::HostName { .. } => (Exit::Usage, "set a valid host name with --name NAME".to_owned()),
         StartError::Bind(bind) if bind.is_in_use() => (
             Exit::Usage,
-            "check whether a daemon has the port (peermon query --status), or choose another one with -p".to_owned(),
+            "check whether a daemon has the port (peermon status), or choose another one with -p".to_owned(),
         ),
         StartError::Bind(_) => (Exit::Usage, "choose another port with -p".to_owned()),
         StartError::ClientPort { .. } => (
             Exit::Usage,
-            "check whether a daemon has the port (peermon query --status), or choose another one with -l or --legacy-clients"
+            "check whether a daemon has the port (peermon status), or choose another one with -l or --legacy-clients"
                 .to_owned(),
         ),
         StartError::ClientSocket(claim_error) => runtime_claim_error_hint(claim_error),
@@ -140,9 +140,10 @@ fn start_failure(error: StartError) -> Failure {
             (Exit::Usage, "run ip address to list the interfaces and their addresses".to_owned())
         }
         StartError::Files(files) => (Exit::Usage, files_hint(files)),
-        StartError::DropPrivileges(_) => {
-            (Exit::Failed, "grant CAP_SETUID and CAP_SETGID (see capabilities(7)), or start the daemon as user peermon".to_owned())
-        }
+        StartError::DropPrivileges(_) => (
+            Exit::Failed,
+            "grant CAP_SETUID and CAP_SETGID (see capabilities(7)), or start the daemon as user peermon".to_owned(),
+        ),
         StartError::System { .. } => (Exit::Failed, "check the resource limits with ulimit -a".to_owned()),
     };
     Failure::new(exit, error, hint)
@@ -152,7 +153,7 @@ fn runtime_claim_error_hint(error: &crate::os::fs::runtime::SocketSetupError) ->
     use crate::os::fs::runtime::SocketSetupError;
     match error {
         SocketSetupError::InUse(_) => {
-            (Exit::Usage, "inspect it with peermon query --status, or start a second network with -l PORT".to_owned())
+            (Exit::Usage, "inspect it with peermon status, or start a second network with -l PORT".to_owned())
         }
         SocketSetupError::InsecureDir { dir: folder, .. } => {
             (Exit::Usage, format!("check its owner (ls -ld {}) and remove it if you can", shell::quote_path(folder)))
