@@ -32,10 +32,10 @@ fn main() {
     receiver.add_member(now, sender_member.clone());
     // Until a peer has answered a hello, the rate limit for unknown senders applies to it.
     let hello = receiver.hello(now, sender_member.address).datagrams.remove(0);
-    let Ok(DecryptedDatagram::Hello { reply }) = sender.open(now, receiver_member.address, &hello) else {
+    let Ok(DecryptedDatagram::Hello { reply }) = sender.decrypt_incoming(now, receiver_member.address, &hello) else {
         panic!("the hello was rejected")
     };
-    receiver.open(now, sender_member.address, &reply).unwrap();
+    receiver.decrypt_incoming(now, sender_member.address, &reply).unwrap();
     let bundle = full_bundle();
     let destination = Destination::Member(receiver_member.id);
     let datagram = seal(&mut sender, now, &destination, &bundle);
@@ -56,7 +56,7 @@ fn main() {
             || (0..BATCH).map(|_| seal(sender, Timestamp::ZERO, &destination, &bundle)).collect::<Vec<_>>();
         median_time_with_inputs(make_batch, |datagram| {
             *now = now.after(TIME_STEP);
-            receiver.open(*now, sender_member.address, &datagram).unwrap();
+            receiver.decrypt_incoming(*now, sender_member.address, &datagram).unwrap();
         })
     };
     print_row("decode a full bundle", plaintext.len(), decode);
@@ -64,8 +64,9 @@ fn main() {
     print_row("  of which decryption", datagram.len(), open_time.saturating_sub(decode));
 
     let mut time_rejection = |label: &str, datagram: &[u8], reason: RejectReason| {
-        let time =
-            median_time(|| assert_eq!(receiver.open(now, sender_member.address, black_box(datagram)), Err(reason)));
+        let time = median_time(|| {
+            assert_eq!(receiver.decrypt_incoming(now, sender_member.address, black_box(datagram)), Err(reason))
+        });
         print_row(&format!("reject {label}"), datagram.len(), time);
     };
     time_rejection("another protocol", b"GET / HTTP/1.1\r\n\r\n", RejectReason::NotOurs);
@@ -91,7 +92,7 @@ fn measure_memory() {
         peer.start_session(Timestamp::ZERO, SessionId::from_entropy(u64::from(number)));
         host.add_member(Timestamp::ZERO, to_member(number, &peer));
         let datagram = seal(&mut peer, Timestamp::ZERO, &Destination::Member(local_member.id), &Message::Heartbeat);
-        assert!(host.open(Timestamp::ZERO, address(number), &datagram).is_ok());
+        assert!(host.decrypt_incoming(Timestamp::ZERO, address(number), &datagram).is_ok());
     }
     let kib = resident_kib().saturating_sub(before);
     println!("memory of {members} members: {:.1} MiB, {} bytes each", kib as f64 / 1024.0, kib * 1024 / HOSTS_MAX);

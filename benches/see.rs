@@ -72,11 +72,11 @@ fn history_memory(count: u32, limit: f64) -> bool {
     let hosts: Vec<_> =
         (1..=count).map(|number| with_all_facts(host_with_load(&format!("node{number}"), 1.0, 16, 64))).collect();
     // Exclude temporary allocations from the measurement.
-    History::new(start_time, 24, false).record(start_time, hosts.iter().cloned());
+    History::new(start_time, 24, false).record_host_samples(start_time, hosts.iter().cloned());
     let before = resident_mib("self");
     let mut history = History::new(start_time, 24, false);
     for step in 0..=130 {
-        history.record(start_time.after(STEP_DURATION * step), hosts.iter().cloned());
+        history.record_host_samples(start_time.after(STEP_DURATION * step), hosts.iter().cloned());
     }
     let growth = resident_mib("self") - before;
     let kib_per_host = growth * 1_024.0 / f64::from(count);

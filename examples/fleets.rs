@@ -64,6 +64,6 @@ fn main() {
         let mut fleet = Fleet::new(index as u64 + 1).interval(Duration::from_secs(*interval)).hosts(*hosts);
         fleet.run(Duration::from_secs(10)).set_packet_loss(*loss).run_rounds(2);
         scenario(&mut fleet);
-        println!("{:016x}  {name}, N={hosts}, T={interval} s, {loss} % loss", fleet.fingerprint());
+        println!("{:016x}  {name}, N={hosts}, T={interval} s, {loss} % loss", fleet.simulation_fingerprint());
     }
 }

@@ -217,7 +217,7 @@ impl FakePeer {
         let mut buffer = [0; 2048];
         loop {
             let (length, from) = self.socket.recv_from(&mut buffer).unwrap();
-            match self.session.open(NOW, from, &buffer[..length]) {
+            match self.session.decrypt_incoming(NOW, from, &buffer[..length]) {
                 Ok(opened) if predicate(&opened) => return opened,
                 Ok(_) | Err(_) => {}
             }
@@ -292,7 +292,7 @@ fn signed_host(number: usize) -> (HostMetadata, Report) {
         unsigned_host(HostMetadata { session: keys.session(), ..host_metadata(number, &[]) });
     let chain = HashChain::new(&keys, metadata.version.incarnation, 0);
     let ((base, anchor), (link, next_link)) =
-        (chain.anchor(), chain.links_for_sequence(report.version.sequence).unwrap());
+        (chain.initial_sequence_and_hash(), chain.hashes_for_sequence(report.version.sequence).unwrap());
     metadata.signed = Some(Box::new(OriginProof { key: keys.public_key().unwrap(), base, anchor, signature: [0; 64] }));
     sign_metadata(&keys, &mut metadata);
     report.link = Some(ChainLink { link, mac: report_mac(&next_link, &report) });

@@ -60,7 +60,7 @@ pub fn mass_crash(report: &mut Report, effort: Effort) {
 pub fn crash_ten_percent(fleet: &mut Fleet, seed: u64) -> Vec<NodeId> {
     let mut hosts: Vec<usize> = fleet.live_hosts().collect();
     TestRng::new(seed).shuffle(&mut hosts);
-    hosts[..hosts.len() / 10].iter().map(|host| fleet.crash(*host).id_at_start(*host)).collect()
+    hosts[..hosts.len() / 10].iter().map(|host| fleet.crash(*host).initial_host_id(*host)).collect()
 }
 
 /// Measures the worst time from a clean shutdown until all peers exclude the host.
@@ -121,9 +121,9 @@ pub fn cold_start(report: &mut Report, effort: Effort) {
         fleet.run(seconds(20.0).saturating_sub(fleet.elapsed()));
         let peers_contacted = (0..hosts).map(|host| fleet.destination_count(host)).sum::<usize>();
         row("peers contacted per host", None, None, peers_contacted as f64 / hosts as f64);
-        let total_sent = fleet.total_traffic().sent as f64;
-        let max_sent = (0..hosts).map(|host| fleet.traffic(host).sent).max().unwrap_or(0) as f64;
-        let idle_sent = fleet.run(seconds(20.0)).total_traffic().sent as f64 - total_sent;
+        let total_sent = fleet.total_traffic().sent_datagrams as f64;
+        let max_sent = (0..hosts).map(|host| fleet.traffic(host).sent_datagrams).max().unwrap_or(0) as f64;
+        let idle_sent = fleet.run(seconds(20.0)).total_traffic().sent_datagrams as f64 - total_sent;
         row("datagrams per host in 20 s", None, None, total_sent / hosts as f64);
         row("datagram rate relative to idle", None, Some(5.0), total_sent / idle_sent);
         row("busiest seed's rate relative to idle", None, Some(10.0), max_sent * hosts as f64 / idle_sent);

@@ -23,7 +23,8 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
             fleet.run(seconds(60.0)).reset_counters();
             fleet.run(seconds(40.0));
             let per_host = (0..hosts).map(|host| fleet.arp_lookup_counts(host));
-            let sums = per_host.fold((0, 0), |sum, lookups| (sum.0 + lookups.broadcasts, sum.1 + lookups.probes));
+            let sums = per_host
+                .fold((0, 0), |sum, lookups| (sum.0 + lookups.broadcast_requests, sum.1 + lookups.unicast_requests));
             let entries = (0..hosts).map(|host| fleet.neighbour_count(host)).max().unwrap_or(0);
             let name = if omission.is_some() { "changing relays" } else { "stable relays" };
             let case = format!("N={hosts}, T={interval} s, {name}");
@@ -65,7 +66,8 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
             max(&destination_count),
         );
         report.row(&format!("maximum neighbour entries, {case}"), entries, None, max(&neighbour_count));
-        let broadcasts = (0..full_hosts).map(|host| fleet.arp_lookup_counts(host).broadcasts).sum::<u64>() as f64;
+        let broadcasts =
+            (0..full_hosts).map(|host| fleet.arp_lookup_counts(host).broadcast_requests).sum::<u64>() as f64;
         let total_rate = broadcasts / 600.0 / full_hosts as f64 * hosts as f64;
         report.row(&format!("ARP broadcasts a second from all hosts, {case}"), None, None, total_rate);
         crowd.reset_counters();
@@ -101,7 +103,12 @@ pub fn ablation(report: &mut Report, effort: Effort) {
         let sent = fleet.total_traffic().since(&before);
         let host_seconds = hosts as f64 * interval * f64::from(rounds);
         report.row(&format!("bytes per host and second, {case}"), None, None, sent.sent_bytes as f64 / host_seconds);
-        report.row(&format!("datagrams per host and second, {case}"), None, None, sent.sent as f64 / host_seconds);
+        report.row(
+            &format!("datagrams per host and second, {case}"),
+            None,
+            None,
+            sent.sent_datagrams as f64 / host_seconds,
+        );
         report.row(&format!("mean age in T, {case}"), None, None, survey.mean_age());
         report.row(&format!("p99 age in T, {case}"), None, None, survey.age_percentile(99.0));
         let crashes = effort.pick(2, 10);

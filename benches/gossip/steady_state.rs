@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use peermon::cluster::sim::{Fleet, HostTableSurvey, HybridFleet};
+use peermon::cluster::sim::{Fleet, HostTableStatistics, HybridFleet};
 
 use crate::fleet_ext::FleetExt;
 use crate::rows::{Effort, Report, converge, converged_fleet, seconds};
@@ -23,7 +23,7 @@ pub fn traffic_and_age(report: &mut Report, effort: Effort) {
 }
 
 /// Runs a converged fleet for `rounds` intervals. Returns a survey of its tables and the bytes per host and second.
-pub fn measure_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (HostTableSurvey, f64) {
+pub fn measure_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (HostTableStatistics, f64) {
     let mut fleet = converged_fleet(hosts as u64, hosts, interval, loss);
     let before = fleet.total_traffic();
     let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
@@ -71,10 +71,10 @@ pub fn availability_under_loss(report: &mut Report, effort: Effort) {
         let mut fleet = converged_fleet(u64::from(loss), hosts, interval, loss);
         let start = fleet.elapsed();
         let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 2.0));
-        let missing_fraction = survey.missing as f64 / survey.samples as f64;
+        let missing_fraction = survey.unavailable_pair_count as f64 / survey.sampled_pair_count as f64;
         let host_days = hosts as f64 * (fleet.elapsed() - start).as_secs_f64() / 86_400.0;
         let false_suspicions = fleet.suspicions_since(start).count() as f64 / host_days;
-        let name = format!("share of {} samples with a live host missing, {loss} % loss", survey.samples);
+        let name = format!("share of {} samples with a live host missing, {loss} % loss", survey.sampled_pair_count);
         report.row(&name, Some(0.0), None, missing_fraction);
         let name = format!("false suspicions per host and day, {loss} % loss ({host_days:.0} host days)");
         report.row(&name, Some(0.1), goal, false_suspicions);
@@ -87,9 +87,10 @@ pub fn load_balance(report: &mut Report, effort: Effort) {
         let mut fleet = converged_fleet(3, hosts, 5.0, 0);
         let mut worst: f64 = 0.0;
         for _ in 0..effort.pick(10, 30) {
-            let before: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received).collect();
+            let before: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received_datagrams).collect();
             fleet.run_rounds(1);
-            let received: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received - before[host]).collect();
+            let received: Vec<u64> =
+                (0..hosts).map(|host| fleet.traffic(host).received_datagrams - before[host]).collect();
             let mean = received.iter().sum::<u64>() as f64 / hosts as f64;
             worst = worst.max(received.iter().max().copied().unwrap_or(0) as f64 / mean);
         }
@@ -109,7 +110,12 @@ pub fn mixed_intervals(report: &mut Report, effort: Effort) {
     let mut fleet = fleet.interval(seconds(1.0)).hosts(half).interval(seconds(20.0)).hosts(half);
     fleet.run(seconds(60.0));
     let survey = fleet.survey(seconds(200.0), seconds(1.0));
-    report.row("live hosts missing, half T=1 s, half T=20 s", Some(0.0), Some(0.0), survey.missing as f64);
+    report.row(
+        "live hosts missing, half T=1 s, half T=20 s",
+        Some(0.0),
+        Some(0.0),
+        survey.unavailable_pair_count as f64,
+    );
     report.row("p99 age in the larger T, half T=1 s, half T=20 s", Some(1.6), None, survey.age_percentile(99.0));
 }
 
@@ -117,11 +123,11 @@ pub fn mixed_intervals(report: &mut Report, effort: Effort) {
 pub fn job_start(report: &mut Report, effort: Effort) {
     let hosts = effort.pick(100, 500);
     let mut fleet = converged_fleet(5, hosts, 20.0, 0);
-    let before = fleet.total_traffic().sent;
+    let before = fleet.total_traffic().sent_datagrams;
     fleet.run(seconds(20.0));
-    let idle_sent = fleet.total_traffic().sent - before;
-    fleet.start_job_everywhere(seconds(2.0), 1_600).run(seconds(20.0));
-    let ratio = (fleet.total_traffic().sent - before - idle_sent) as f64 / idle_sent as f64;
+    let idle_sent = fleet.total_traffic().sent_datagrams - before;
+    fleet.start_job_on_all_hosts(seconds(2.0), 1_600).run(seconds(20.0));
+    let ratio = (fleet.total_traffic().sent_datagrams - before - idle_sent) as f64 / idle_sent as f64;
     report.row(&format!("job on every host: datagram rate relative to idle, N={hosts}"), Some(2.0), None, ratio);
 }
 
@@ -133,18 +139,18 @@ pub fn ten_thousand_hosts(report: &mut Report, effort: Effort) {
     report.row(&format!("bytes per host and second, {case}"), None, Some(20_000.0), rate);
     report.row(&format!("mean age in T, {case}"), None, Some(0.68), survey.mean_age());
     report.row(&format!("p99 age in T, {case}"), None, Some(1.3), survey.age_percentile(99.0));
-    report.row(&format!("live hosts missing, {case}"), None, Some(0.0), survey.missing as f64);
+    report.row(&format!("live hosts missing, {case}"), None, Some(0.0), survey.unavailable_pair_count as f64);
 }
 
 /// Like [`measure_steady_state`], but only `full_hosts` hosts are fully simulated; the rest are stand-ins that generate traffic.
-pub fn measure_with_stand_ins(full_hosts: usize, hosts: usize, bits: u8, interval: f64) -> (HostTableSurvey, f64) {
+pub fn measure_with_stand_ins(full_hosts: usize, hosts: usize, bits: u8, interval: f64) -> (HostTableStatistics, f64) {
     let mut crowd = HybridFleet::new(10, full_hosts, hosts - full_hosts, seconds(interval), bits);
     crowd.run(seconds(2.0 * interval));
     let before = crowd.traffic();
-    let mut survey = HostTableSurvey::default();
+    let mut survey = HostTableStatistics::default();
     for _ in 0..8 {
         crowd.run(seconds(interval / 4.0));
-        crowd.sample_ages(&mut survey);
+        crowd.sample_report_ages(&mut survey);
     }
     let sent = crowd.traffic().since(&before).sent_bytes as f64;
     (survey, sent / full_hosts as f64 / interval / 2.0)

@@ -189,7 +189,7 @@ pub fn forged_hosts(report: &mut Report, effort: Effort) {
     let mut bytes = [0; 2_048];
     let (length, from) = socket.recv_from(&mut bytes).unwrap();
     let Ok(DecryptedDatagram::Welcome { session: daemon_session, .. }) =
-        session.open(Timestamp::ZERO, from, &bytes[..length])
+        session.decrypt_incoming(Timestamp::ZERO, from, &bytes[..length])
     else {
         panic!("the daemon did not reply to the hello with a welcome");
     };

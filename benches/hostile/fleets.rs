@@ -32,14 +32,14 @@ pub fn decode(report: &mut Report, _: Effort) {
 /// suspicions of hosts that are not in `crashed`.
 fn measure_storm(fleet: &mut Fleet, crashed: &[NodeId], trigger: impl FnOnce(&mut Fleet)) -> (f64, usize) {
     let hosts = fleet.live_hosts().count() as f64;
-    let before = fleet.total_traffic().sent;
+    let before = fleet.total_traffic().sent_datagrams;
     fleet.run(seconds(20.0));
-    let idle_rate = (fleet.total_traffic().sent - before) as f64 / hosts;
+    let idle_rate = (fleet.total_traffic().sent_datagrams - before) as f64 / hosts;
     trigger(fleet);
     let survivors = fleet.live_hosts().count() as f64;
-    let (before, start_time) = (fleet.total_traffic().sent, fleet.elapsed());
+    let (before, start_time) = (fleet.total_traffic().sent_datagrams, fleet.elapsed());
     fleet.run(seconds(20.0));
-    let storm_rate = (fleet.total_traffic().sent - before) as f64 / survivors;
+    let storm_rate = (fleet.total_traffic().sent_datagrams - before) as f64 / survivors;
     (
         storm_rate / idle_rate,
         fleet.suspicions_since(start_time).filter(|(_, subject)| !crashed.contains(subject)).count(),
@@ -51,7 +51,7 @@ pub fn job_start(report: &mut Report, effort: Effort) {
     let hosts = effort.pick(100, 500);
     let mut fleet = converged_fleet(5, hosts, 20.0, 0);
     let (ratio, false_suspicions) = measure_storm(&mut fleet, &[], |fleet| {
-        fleet.start_job_everywhere(seconds(2.0), 1_600);
+        fleet.start_job_on_all_hosts(seconds(2.0), 1_600);
     });
     let name = format!("job on every host: datagram rate relative to idle, N={hosts}");
     report.row(&name, Some(5.0), Some(2.0), ratio);
@@ -84,7 +84,7 @@ pub fn lossy_watcher(report: &mut Report, effort: Effort) {
     let name = format!("one host with 30 % loss: suspicions in {hours} h, N={hosts}");
     report.row(&name, Some(1.0), Some(0.0), raised);
     let name = format!("one host with 30 % loss: share of samples missing a live host, N={hosts}");
-    report.row(&name, Some(1e-5), Some(0.0), survey.missing as f64 / survey.samples as f64);
+    report.row(&name, Some(1e-5), Some(0.0), survey.unavailable_pair_count as f64 / survey.sampled_pair_count as f64);
 }
 
 /// Kills and restarts one of 50 hosts every 200 ms for a simulated hour.

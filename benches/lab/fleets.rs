@@ -242,7 +242,7 @@ impl FleetMetrics {
             seconds: self.seconds,
             ages: &self.ages,
             bytes: &self.traffic_series,
-            crash_seconds: self.detection_curve.last().map(|(seconds, _)| *seconds),
+            crash_detection_seconds: self.detection_curve.last().map(|(seconds, _)| *seconds),
             detection_curve: &self.detection_curve,
         }
     }
@@ -313,7 +313,7 @@ impl MeasuredFleet for SimulatedFleet {
     }
 
     fn lists_as_available(&self, observer: usize, index: usize) -> bool {
-        self.fleet.lists_as_available(observer, self.fleet.id_at_start(index))
+        self.fleet.lists_as_available(observer, self.fleet.initial_host_id(index))
     }
 
     fn usage(&mut self) -> Option<(f64, f64)> {

@@ -37,7 +37,7 @@ pub fn run(count: usize, interval: Duration) -> ExitCode {
     let mut fleet = fleets::simulated_fleet(count, interval, start);
     fleet.run(warm_up).reset_counters();
     fleet.run(MEASUREMENT_PERIOD);
-    let simulated = (0..count).map(|host| fleet.arp_lookup_counts(host).broadcasts).sum::<u64>() as f64
+    let simulated = (0..count).map(|host| fleet.arp_lookup_counts(host).broadcast_requests).sum::<u64>() as f64
         / MEASUREMENT_PERIOD.as_secs_f64();
     let simulated_entries = (0..count).map(|host| fleet.neighbour_count(host)).max().unwrap_or(0);
     println!(

@@ -226,9 +226,9 @@ fn run(strategy: &Strategy, interval: f64, workload: Workload, seed: u64) -> Vec
                         let delta = if strategy.metric == PlacementMetric::CentralScheduler {
                             0.0
                         } else {
-                            Policy::DEFAULT_CPU_DELTA
+                            Policy::DEFAULT_CPU_TIE_TOLERANCE
                         };
-                        let criteria = SelectionCriteria::any_host(Policy::Balanced { delta });
+                        let criteria = SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: delta });
                         let best = pick_best_hosts(&views, &criteria, 1, placement_rng.next_u64())[0].id;
                         views.iter().position(|view| view.id == best).expect("the chosen host is a candidate")
                     }

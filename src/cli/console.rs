@@ -30,7 +30,7 @@ impl Console {
 
     /// Uses colour on a capable terminal unless `NO_COLOR` is set.
     #[must_use]
-    pub fn style(&self) -> ColourStyle {
+    pub fn colour_style(&self) -> ColourStyle {
         let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_dumb_terminal = env::var_os("TERM").is_none_or(|term| term == "dumb");
         if self.is_terminal() && !is_dumb_terminal && !is_set("NO_COLOR") {

@@ -35,22 +35,22 @@ pub(crate) fn build_criteria(
     if let (Some(policy), Some(_)) = (flags.policy.filter(|policy| *policy != PolicyName::Classic), short_flag_policy) {
         return Err(CriteriaError::ConflictingPolicies(policy));
     }
-    let configured = match flags.policy {
+    let configured_policy = match flags.policy {
         None => parse_env_variable("PEERMON_POLICY", environment.policy.as_deref())?.or(files.policy),
         Some(_) => flags.policy,
     };
-    let name = match (configured, short_flag_policy) {
+    let name = match (configured_policy, short_flag_policy) {
         (Some(PolicyName::Classic), _) => PolicyName::Classic,
         (_, Some(short_flag_policy)) => short_flag_policy,
-        (configured, None) => configured.unwrap_or_default(),
+        (configured_policy, None) => configured_policy.unwrap_or_default(),
     };
-    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::DEFAULT_CPU_DELTA, |CostDelta(delta)| delta);
+    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::DEFAULT_CPU_TIE_TOLERANCE, |CostDelta(delta)| delta);
     let delta_bytes =
-        flags.mem_delta.or(files.mem_delta).map_or(Policy::DEFAULT_MEM_DELTA_BYTES, |MemorySize(bytes)| bytes);
+        flags.mem_delta.or(files.mem_delta).map_or(Policy::DEFAULT_MEM_TIE_TOLERANCE_BYTES, |MemorySize(bytes)| bytes);
     let policy = match name {
-        PolicyName::Balanced => Policy::Balanced { delta },
-        PolicyName::Cpu => Policy::Cpu { delta },
-        PolicyName::Memory => Policy::Memory { delta_bytes },
+        PolicyName::Balanced => Policy::Balanced { tie_tolerance: delta },
+        PolicyName::Cpu => Policy::Cpu { tie_tolerance: delta },
+        PolicyName::Memory => Policy::Memory { tie_tolerance_bytes: delta_bytes },
         PolicyName::Random => Policy::Random,
         PolicyName::Classic => classic_sort_key(flags)
             .map_or(Policy::Random, |key| Policy::Classic { key, memory_step_kib: classic_memory_step_kib }),
@@ -61,7 +61,7 @@ pub(crate) fn build_criteria(
         filters: build_filters(flags),
         exclude: exclude.unwrap_or_default(),
         max_age: flags.max_age.or(files.max_age).map(|Seconds(duration)| duration),
-        ..SelectionCriteria::any_host(policy)
+        ..SelectionCriteria::allowing_any_host(policy)
     })
 }
 
@@ -104,9 +104,9 @@ mod tests {
     use super::*;
 
     const MEMORY_STEP_KIB: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
-    const BALANCED_POLICY: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
-    const CPU_POLICY: Policy = Policy::Cpu { delta: Policy::DEFAULT_CPU_DELTA };
-    const MEMORY_POLICY: Policy = Policy::Memory { delta_bytes: Policy::DEFAULT_MEM_DELTA_BYTES };
+    const BALANCED_POLICY: Policy = Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
+    const CPU_POLICY: Policy = Policy::Cpu { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
+    const MEMORY_POLICY: Policy = Policy::Memory { tie_tolerance_bytes: Policy::DEFAULT_MEM_TIE_TOLERANCE_BYTES };
 
     fn short_flags(text: &str) -> ChooseArgs {
         let [cpu, mem, random] = ['c', 'm', 'r'].map(|letter| text.contains(letter));
@@ -119,8 +119,8 @@ mod tests {
         let [letters, flag, environment, file] = sources;
         let name = |text: &str| (!text.is_empty()).then(|| text.parse().unwrap());
         let flags = ChooseArgs { policy: name(flag), ..short_flags(letters) };
-        let variable = (!environment.is_empty()).then(|| environment.into());
-        let environment = Environment { policy: variable, ..Environment::default() };
+        let policy_variable = (!environment.is_empty()).then(|| environment.into());
+        let environment = Environment { policy: policy_variable, ..Environment::default() };
         let file = file::Choose { policy: name(file), ..file::Choose::default() };
         build_criteria(&flags, &environment, &file, MEMORY_STEP_KIB).map(|criteria| criteria.policy)
     }
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn short_flags_select_peermon_1_sort_order() {
+    fn short_flags_select_sort_key_of_classic_policy() {
         for sources in [["classic", "", ""], ["", "classic", ""], ["", "", "classic"]] {
             let [flag, environment, file] = sources;
             assert_resolved_policy(["", flag, environment, file], classic_policy(ClassicPolicySortKey::Both));
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(
             from_file,
             SelectionCriteria {
-                policy: Policy::Balanced { delta: 0.5 },
+                policy: Policy::Balanced { tie_tolerance: 0.5 },
                 exclude: vec!["file".parse().unwrap()],
                 exclude_self: None,
                 max_age: Some(Duration::from_secs(60)),
@@ -198,7 +198,7 @@ mod tests {
             ..short_flags("m")
         };
         let from_flags = build_criteria(&flags, &environment, &files, MEMORY_STEP_KIB).unwrap();
-        assert_eq!(from_flags.policy, Policy::Memory { delta_bytes: 9 });
+        assert_eq!(from_flags.policy, Policy::Memory { tie_tolerance_bytes: 9 });
         assert_eq!(from_flags.exclude, ["flag".parse().unwrap()]);
         assert_eq!(from_flags.max_age, Some(Duration::from_secs(5)));
     }

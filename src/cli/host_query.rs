@@ -61,7 +61,7 @@ pub(crate) struct HostTableReply {
 
 impl HostQuery {
     /// Validates the options and reads the settings. `classic_memory_step_kib` is [`Policy::CLASSIC_MEMORY_STEP_KIB`], or
-    /// [`Policy::CLASSIC_MPIGEN_STEP_KIB`] for mpigen.
+    /// [`Policy::CLASSIC_MPI_MEMORY_STEP_KIB`] for mpigen.
     pub fn from_args(
         flags: &ChooseArgs,
         client: &ClientArgs,
@@ -113,13 +113,13 @@ impl HostQuery {
 
     /// Fetches the host table and prints its warnings.
     pub fn fetch_and_print_warnings(&self, console: &Console) -> Result<HostTableReply, Failure> {
-        let reply = self.fetch()?;
+        let reply = self.fetch_host_table()?;
         reply.warnings.iter().for_each(|warning| console.warn(warning));
         Ok(reply)
     }
 
     /// Fetches the host table without printing, for commands that poll.
-    pub fn fetch(&self) -> Result<HostTableReply, Failure> {
+    pub fn fetch_host_table(&self) -> Result<HostTableReply, Failure> {
         let (client, table, mut warnings) = self.settings.request(&self.daemon, Client::hosts)?;
         check_filter_names(&self.criteria.filters, &table)?;
         warnings.extend(self.unused_option_warnings(&table));
@@ -246,7 +246,7 @@ impl HostQuery {
         requested: Option<usize>,
     ) -> Result<(), Failure> {
         let eligible = ranking.eligible.len();
-        let counts = HostCounts { eligible, rows: eligible, min_hosts: 1, requested };
+        let counts = HostCounts { eligible, listed_host_count: eligible, min_hosts: 1, requested };
         self.host_shortage_error(&counts, ranking, table).map_or(Ok(()), Err)
     }
 
@@ -286,7 +286,7 @@ impl HostQuery {
         ranking: &Ranking<'_>,
         table: &HostTable,
     ) -> Option<Failure> {
-        let HostCounts { eligible, rows, min_hosts, requested } = *counts;
+        let HostCounts { eligible, listed_host_count, min_hosts, requested } = *counts;
         let min_hosts = self.min.map_or(min_hosts, |Count(min)| min as usize);
         let exclusions = || summarize_exclusions(ranking);
         if eligible == 0 && min_hosts > 0 {
@@ -299,11 +299,14 @@ impl HostQuery {
             return Some(self.too_few_hosts_error(message, table));
         }
         let requested = requested.filter(|_| self.is_strict()).unwrap_or(0);
-        if rows < requested {
-            let message = format!("{rows} {}, fewer than -n {requested}", if rows == 1 { "host" } else { "hosts" });
+        if listed_host_count < requested {
+            let message = format!(
+                "{listed_host_count} {}, fewer than -n {requested}",
+                if listed_host_count == 1 { "host" } else { "hosts" }
+            );
             return Some(Failure::new(Exit::Partial, message, "omit --strict to accept fewer hosts"));
         }
-        (rows == 0).then(|| {
+        (listed_host_count == 0).then(|| {
             no_eligible_host_error(if table.hosts.is_empty() { "no host is known" } else { "no host matches" }, table)
         })
     }
@@ -349,7 +352,7 @@ fn unknown_pool_error<'a>(name: &str, pools: impl Iterator<Item = &'a String>) -
 }
 
 /// Reports how many jobs were sent to each host, so that later rankings account for them.
-pub(crate) fn report_placements<'a>(client: &mut Client, jobs: impl IntoIterator<Item = (&'a HostView, u32)>) {
+pub(crate) fn report_job_placements<'a>(client: &mut Client, jobs: impl IntoIterator<Item = (&'a HostView, u32)>) {
     let placements: Vec<Placement> = jobs.into_iter().map(|(host, count)| Placement { id: host.id, count }).collect();
     // The daemon may refuse because of its rate limit. The choice is still valid.
     let _ = client.place(&placements);
@@ -361,7 +364,7 @@ pub(crate) struct HostCounts {
     /// Hosts that may be chosen.
     pub eligible: usize,
     /// Hosts that are listed or chosen.
-    pub rows: usize,
+    pub listed_host_count: usize,
     /// The default for `--min`.
     pub min_hosts: usize,
     /// `-n`

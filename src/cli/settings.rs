@@ -6,8 +6,8 @@ use super::args::ClientArgs;
 use super::console::Console;
 use super::demo;
 use super::exit::{Exit, Failure};
-use crate::client::{Client, ClientError, DaemonSelector, NOT_REMEMBERED, Port, SkipReason, fallback_port};
-use crate::config::client::{DaemonSelectionLayer, read_files};
+use crate::client::{Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector, Port, SkipReason, fallback_port};
+use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{Environment, FileSettings, deployment};
 use crate::os::process::{privileges, processes};
@@ -32,7 +32,7 @@ impl LoadedSettings {
     /// Loads the settings. Unknown keys are only warnings, because they may belong to a newer version.
     pub fn load(console: &Console) -> Result<Self, Failure> {
         let environment = Environment::of_process();
-        let (files, findings) = read_files(&environment).map_err(|error| {
+        let (files, findings) = read_settings_files(&environment).map_err(|error| {
             Failure::new(Exit::Usage, error, "correct the file; 'man peermon-daemon' lists the settings")
         })?;
         for finding in findings {
@@ -48,8 +48,8 @@ impl LoadedSettings {
 
     /// The daemon that the options, the environment or the settings name, if any.
     pub fn configured_daemon(&self, args: &ClientArgs) -> Result<Option<DaemonSelector>, Failure> {
-        let flags = DaemonSelectionLayer { port: args.port, socket: args.socket.clone() };
-        DaemonSelector::configured(flags, &self.environment, &self.files.client).map_err(|error| {
+        let flags = DaemonPortOrSocket { port: args.port, socket: args.socket.clone() };
+        DaemonSelector::resolve_if_configured(flags, &self.environment, &self.files.client).map_err(|error| {
             let variable = error.variable;
             Failure::new(Exit::Usage, error, format_args!("correct or unset {variable}"))
         })
@@ -75,10 +75,10 @@ impl LoadedSettings {
 
 /// The daemon to query if the user has named none. A fallback to the saved network is announced once, on a terminal.
 pub(crate) fn default_daemon(environment: &Environment, console: &Console) -> DaemonSelector {
-    static NOTICE: Once = Once::new();
+    static DEFAULT_DAEMON_NOTICE: Once = Once::new();
     let Some(port) = fallback_port(environment) else { return DaemonSelector::default() };
     if console.is_stderr_terminal() {
-        NOTICE.call_once(|| {
+        DEFAULT_DAEMON_NOTICE.call_once(|| {
             console.info(format_args!("using your network from 'peermon net up' (PEERMON_CLIENT_PORT={port})"));
         });
     }
@@ -100,7 +100,7 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
             });
             let advice = owner.map_or_else(
                 || "use --socket to connect anyway".to_owned(),
-                |owner| format!("this is probably {}", unshared_network_advice(&owner)),
+                |owner| format!("this is probably {}", other_users_network_advice(&owner)),
             );
             (Exit::Refused, format!("only daemons run by root, {} or you are trusted; {advice}", privileges::USER))
         }
@@ -119,12 +119,12 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
             "restart the daemon if peermon was upgraded; otherwise check whether another program uses the port"
                 .to_owned(),
         ),
-        ClientError::Refused(reason) if reason.starts_with(NOT_REMEMBERED) => {
+        ClientError::Refused(reason) if reason.starts_with(DRAIN_NOT_SAVED_MESSAGE) => {
             let hint = format!(
                 "{} and repeat the command, or the change will be lost when the daemon restarts",
-                unsaved_change_remedy(reason)
+                hint_for_write_error(reason)
             );
-            let message = reason.replacen(NOT_REMEMBERED, "the change took effect but could not be saved", 1);
+            let message = reason.replacen(DRAIN_NOT_SAVED_MESSAGE, "the change took effect but could not be saved", 1);
             return Failure::new(Exit::Failed, message, hint);
         }
         ClientError::Refused(reason) if reason.contains("root") => {
@@ -141,10 +141,10 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
 /// The hint for a refusal by another user's private daemon, if `reason` is one.
 pub(crate) fn private_daemon_hint(reason: &str) -> Option<String> {
     let (uid, _) = reason.strip_prefix("the private daemon of user ")?.split_once(' ')?;
-    Some(format!("this is {}", unshared_network_advice(&processes::user_name(uid.parse().ok()?))))
+    Some(format!("this is {}", other_users_network_advice(&processes::user_name(uid.parse().ok()?))))
 }
 
-fn unshared_network_advice(owner: &str) -> String {
+fn other_users_network_advice(owner: &str) -> String {
     format!(
         "the private network of user {owner}, which cannot be shared; start your own with 'peermon net up HOSTS', or ask \
          an administrator to install peermon for all users"
@@ -152,7 +152,7 @@ fn unshared_network_advice(owner: &str) -> String {
 }
 
 /// What to do about the daemon's write error, which reaches the client only as text.
-fn unsaved_change_remedy(reason: &str) -> &'static str {
+fn hint_for_write_error(reason: &str) -> &'static str {
     const REMEDIES: [(&str, &str); 4] = [
         ("no space", "free some disk space"),
         ("quota", "free some disk space"),

@@ -37,22 +37,22 @@ pub(crate) fn parse_seconds_ago(text: &str) -> Result<u64, Failure> {
     }
 }
 
-fn format(unix_seconds: u64, layout: &str) -> String {
+fn format_with_layout(unix_seconds: u64, layout: &str) -> String {
     to_local_time(unix_seconds).map_or_else(|| format!("@{unix_seconds}"), |time| time.strftime(layout).to_string())
 }
 
 /// Formats a Unix time as a local date and time.
 pub(crate) fn format_local(unix_seconds: u64) -> String {
-    format(unix_seconds, "%Y-%m-%dT%H:%M")
+    format_with_layout(unix_seconds, "%Y-%m-%dT%H:%M")
 }
 
 /// Formats a Unix time with seconds and the local offset, such as `2026-03-01T14:05:09+01:00`.
 pub(crate) fn format_rfc3339(unix_seconds: u64) -> String {
-    format(unix_seconds, "%Y-%m-%dT%H:%M:%S%:z")
+    format_with_layout(unix_seconds, "%Y-%m-%dT%H:%M:%S%:z")
 }
 
 /// Returns a function that formats "this many seconds ago" as the time that the local clock showed then.
-pub(crate) fn clock_formatter() -> impl Fn(u64) -> String {
+pub(crate) fn seconds_ago_to_time_formatter() -> impl Fn(u64) -> String {
     let now = clock::wall_seconds();
-    move |seconds_ago| format(now.saturating_sub(seconds_ago), "%H:%M:%S")
+    move |seconds_ago| format_with_layout(now.saturating_sub(seconds_ago), "%H:%M:%S")
 }

@@ -42,7 +42,7 @@ pub fn print_repeatedly(
     interval: Duration,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let mut screen = Screen::new(console);
+    let mut screen = WatchScreen::new(console);
     screen.show(render()?, console)?;
     loop {
         thread::sleep(interval);
@@ -60,7 +60,8 @@ pub fn write_to_file(
     path: &Path,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let (mut last_written, mut screen) = (String::new(), Screen { is_terminal: false, ..Screen::new(console) });
+    let (mut last_written, mut screen) =
+        (String::new(), WatchScreen { is_terminal: false, ..WatchScreen::new(console) });
     let mut has_succeeded = false;
     loop {
         let output = render().or_else(|failure| match interval {
@@ -93,14 +94,14 @@ pub fn write_to_file(
 
 /// The state of a repeating display.
 #[derive(Debug)]
-pub(crate) struct Screen {
+pub(crate) struct WatchScreen {
     is_terminal: bool,
     /// The last diagnostics written to stderr, so that a refresh does not repeat them.
     last_diagnostics: Vec<String>,
     is_first_frame: bool,
 }
 
-impl Screen {
+impl WatchScreen {
     /// Creates an empty display.
     pub fn new(console: &Console) -> Self {
         Self { is_terminal: console.is_terminal(), last_diagnostics: Vec::new(), is_first_frame: true }

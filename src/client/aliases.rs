@@ -2,10 +2,10 @@
 
 use super::{Attempt, Client, ClientError, Port};
 pub use super::{
-    DaemonEndpoint as Candidate, DaemonLocation as Place, DaemonSelector as Daemon,
-    EXCHANGE_TIMEOUT as EXCHANGE_PATIENCE, SkipReason as PassedOver,
+    DRAIN_NOT_SAVED_MESSAGE as NOT_REMEMBERED, DaemonEndpoint as Candidate, DaemonLocation as Place,
+    DaemonSelector as Daemon, EXCHANGE_TIMEOUT as EXCHANGE_PATIENCE, SkipReason as PassedOver,
 };
-use crate::config::client::{DaemonSelectionLayer, EnvVariableError};
+use crate::config::client::{DaemonPortOrSocket, EnvVariableError};
 use crate::config::{Environment, file};
 use crate::model::{HistoryQuery, HistoryReply};
 
@@ -27,7 +27,7 @@ impl Client {
 #[doc(hidden)]
 impl Daemon {
     pub fn settle(
-        flags: DaemonSelectionLayer,
+        flags: DaemonPortOrSocket,
         environment: &Environment,
         files: &file::Client,
     ) -> Result<Self, EnvVariableError> {

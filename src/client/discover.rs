@@ -105,7 +105,7 @@ pub(super) fn connect(
         DaemonSelector::OfPort(port) => {
             connect_first_trusted(candidate_endpoints(environment, privileges::current_uid(), *port), timeout)
         }
-        DaemonSelector::At(location) => connect_unchecked(location, timeout),
+        DaemonSelector::At(location) => connect_without_trust_check(location, timeout),
     }
 }
 
@@ -143,7 +143,7 @@ fn untrusted_dir_owner(candidate: &DaemonEndpoint) -> Option<SkipReason> {
 }
 
 /// Connects to `location` without a trust check.
-fn connect_unchecked(location: &DaemonLocation, timeout: Duration) -> Result<Client, ClientError> {
+fn connect_without_trust_check(location: &DaemonLocation, timeout: Duration) -> Result<Client, ClientError> {
     let candidates = match location {
         DaemonLocation::Socket(path) => vec![DaemonEndpoint::Unix(path.clone())],
         DaemonLocation::Tcp(HostAddress::Address(address)) => vec![DaemonEndpoint::Tcp(*address)],

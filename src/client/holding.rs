@@ -1,7 +1,7 @@
 //! The requests that a reservation's holder sends, and the one that supplies its GPU processes.
 
 use super::{Client, ClientError};
-use crate::model::reservation::{GpuProcess, Hold, HoldAnswer};
+use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest};
 use crate::wire::client::{Reply, Request};
 
 /// How released daemons begin the refusal of an unknown request type: up to 11a464b, and from 3373d26. A refusal has no
@@ -10,7 +10,7 @@ const UNKNOWN_REQUEST_PREFIXES: [&str; 2] = ["a kind of frame (", "unknown frame
 
 impl Client {
     /// Takes over, renews or restores a reservation on the daemon's host.
-    pub(crate) fn hold(&mut self, hold: Hold) -> Result<HoldAnswer, ClientError> {
+    pub(crate) fn hold(&mut self, hold: HoldReservationRequest) -> Result<HoldReservationAnswer, ClientError> {
         match self.exchange(&Request::Hold(hold))? {
             Reply::Held(answer) => Ok(answer),
             other => Err(self.unexpected_reply(other)),

@@ -24,7 +24,7 @@ use std::io;
 use std::time::Duration;
 
 use crate::config::Environment;
-use crate::config::client::{DaemonSelectionLayer, read_files};
+use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::model::{
     Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, NodeId, OptionalFacts, Timestamp,
     is_advertisable,
@@ -40,7 +40,7 @@ pub use crate::config::paths::DaemonEndpoint;
 #[doc(inline)]
 pub use crate::config::values::Port;
 #[doc(inline)]
-pub use crate::wire::client::{DrainOrder, HostTable, NOT_REMEMBERED, Placement};
+pub use crate::wire::client::{DRAIN_NOT_SAVED_MESSAGE, DrainOrder, HostTable, Placement};
 pub use aliases::*;
 pub(crate) use discover::fallback_port;
 pub use discover::{Attempt, SkipReason};
@@ -102,9 +102,11 @@ impl Client {
     /// installed, that of the user's `peermon net up` network.
     pub fn find() -> Result<Self, ClientError> {
         let environment = Environment::of_process();
-        let (settings, _) = read_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;
-        let daemon = DaemonSelector::configured(DaemonSelectionLayer::default(), &environment, &settings.client)
-            .map_err(|error| ClientError::Settings(error.to_string()))?;
+        let (settings, _) =
+            read_settings_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;
+        let daemon =
+            DaemonSelector::resolve_if_configured(DaemonPortOrSocket::default(), &environment, &settings.client)
+                .map_err(|error| ClientError::Settings(error.to_string()))?;
         let daemon = daemon.or_else(|| fallback_port(&environment).map(DaemonSelector::OfPort));
         Self::connect(&daemon.unwrap_or_default(), &environment)
     }
@@ -201,7 +203,7 @@ impl Client {
     }
 
     /// Returns whether the daemon runs as root, as user `peermon` or as the current user. Connecting with
-    /// [`Daemon::At`] does not check this.
+    /// [`DaemonSelector::At`] does not check this.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
         self.peer.peer_uids().is_ok_and(|uids| discover::check_uids_trusted(&uids).is_ok())

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn option_id_list_covers_all_host_selection_arguments() {
+    fn every_host_selection_option_is_in_the_id_list() {
         let command = ChooseArgs::augment_args(clap::Command::new("choose"));
         let ids: Vec<&str> = command.get_arguments().map(|argument| argument.get_id().as_str()).collect();
         assert_eq!(ids, ChooseArgs::OPTION_IDS);

@@ -27,10 +27,11 @@ pub(super) fn examples(examples: &[(&str, &str)]) -> String {
 /// Replaces clap's flat list of subcommands with the grouped one.
 pub(super) fn with_grouped_help(command: Command) -> Command {
     let (heading, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
-    let visible = || command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).map(Command::get_name);
-    let width = visible().map(str::len).max().unwrap_or(0);
+    let visible_command_names =
+        || command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).map(Command::get_name);
+    let width = visible_command_names().map(str::len).max().unwrap_or(0);
     let ungrouped: Vec<&str> =
-        visible().filter(|name| COMMAND_GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
+        visible_command_names().filter(|name| COMMAND_GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (title, names) in COMMAND_GROUPS.into_iter().chain([(ADMINISTRATION_HEADING, &ungrouped[..])]) {
         template += &format!("\n{heading}{title}:{heading:#}\n");

@@ -23,7 +23,7 @@ pub enum Program {
 
 /// Options that apply to `peermon` itself when given alone. Any other leading option starts the daemon, as in PeerMon
 /// 1.1.
-const STANDALONE_OPTIONS: [&str; 5] = ["-h", "--help", "-v", "-V", "--version"];
+const HELP_AND_VERSION_OPTIONS: [&str; 5] = ["-h", "--help", "-v", "-V", "--version"];
 
 /// The name of the link that Ansible runs as an inventory script.
 const INVENTORY_LINK_NAME: &str = "peermon-inventory";
@@ -92,7 +92,7 @@ fn with_version(command: clap::Command, program: &'static str) -> clap::Command 
 }
 
 /// The first word of `peermon help COMMAND`.
-const HELP: &str = "help";
+const HELP_SUBCOMMAND: &str = "help";
 
 /// A normalised command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,8 +115,9 @@ impl Invocation {
         let program = Program::from_name(name);
         let mut arguments: Vec<OsString> = argv.collect();
         let is_option = arguments.first().is_some_and(|first| first.as_encoded_bytes().starts_with(b"-"));
-        let is_standalone = arguments.len() == 1 && STANDALONE_OPTIONS.iter().any(|option| arguments[0] == *option);
-        if program == Some(Program::Peermon) && is_option && !is_standalone {
+        let is_help_or_version =
+            arguments.len() == 1 && HELP_AND_VERSION_OPTIONS.iter().any(|option| arguments[0] == *option);
+        if program == Some(Program::Peermon) && is_option && !is_help_or_version {
             arguments.insert(0, "daemon".into());
         }
         // Ansible runs the inventory script with options but no subcommand.
@@ -125,7 +126,7 @@ impl Invocation {
             return Self { program: Program::Peermon, arguments, unknown_name: None };
         }
         // Never start a daemon implicitly under an unknown name.
-        let unknown_name = (program.is_none() && is_option && !is_standalone).then(|| name.to_owned());
+        let unknown_name = (program.is_none() && is_option && !is_help_or_version).then(|| name.to_owned());
         let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_name };
         invocation.expand_help_command();
         if invocation.is_ssh_or_mpigen_command() {
@@ -136,7 +137,7 @@ impl Invocation {
 
     /// `peermon help ssh` means `peermon ssh --help`, and so does `peermon help smarterSSH`.
     fn expand_help_command(&mut self) {
-        let is_help = self.arguments.first().is_some_and(|first| first == HELP);
+        let is_help = self.arguments.first().is_some_and(|first| first == HELP_SUBCOMMAND);
         // `help` may be the name of a host file.
         if !is_help || self.program != Program::Peermon && self.arguments.len() > 1 {
             return;
@@ -167,8 +168,11 @@ impl Invocation {
             Program::AutoMpigen => false,
         };
         const LISTING_OPTIONS: [&str; 3] = ["-i", "--info", "--print"];
-        let own_options = self.arguments.iter().take_while(|argument| *argument != "--");
-        is_ssh && !own_options.into_iter().any(|argument| LISTING_OPTIONS.iter().any(|option| argument == option))
+        let args_before_separator = self.arguments.iter().take_while(|argument| *argument != "--");
+        is_ssh
+            && !args_before_separator
+                .into_iter()
+                .any(|argument| LISTING_OPTIONS.iter().any(|option| argument == option))
     }
 
     /// `-ips`, from PeerMon 1.1's DNS recipe, means `-i -I`.
@@ -212,7 +216,7 @@ impl Invocation {
 
     /// Parses a valid `peermon daemon` command line without defining the other commands, whose heap, stack and code
     /// would stay resident. Help and errors are left to the full parser.
-    fn parse_daemon(&self) -> Option<DaemonArgs> {
+    fn try_parse_daemon_args(&self) -> Option<DaemonArgs> {
         if self.program != Program::Peermon || self.arguments.first()? != "daemon" {
             return None;
         }
@@ -222,7 +226,7 @@ impl Invocation {
 
     /// The command with its arguments.
     pub fn parse(&self) -> Result<Command, clap::Error> {
-        if let Some(args) = self.parse_daemon() {
+        if let Some(args) = self.try_parse_daemon_args() {
             return Ok(Command::Daemon(Box::new(args)));
         }
         let argv = std::iter::once(OsString::from(self.program.name())).chain(self.arguments.clone());
@@ -298,7 +302,7 @@ mod tests {
         assert_invocation("peermon -p 1288 -c", Program::Peermon, "daemon -p 1288 -c");
         assert_invocation("peermon --detach", Program::Peermon, "daemon --detach");
         assert_invocation("peermon -v -c", Program::Peermon, "daemon -v -c");
-        for option in STANDALONE_OPTIONS {
+        for option in HELP_AND_VERSION_OPTIONS {
             assert_invocation(&format!("peermon {option}"), Program::Peermon, option);
         }
     }

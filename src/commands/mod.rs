@@ -65,7 +65,7 @@ pub fn main() -> ExitCode {
     let result = match invocation.parse() {
         _ if invocation.unknown_name.is_some() => Err(unknown_name_error(&invocation)),
         Ok(command) => {
-            failed_starts = daemon::failed_start_tracker(&command);
+            failed_starts = daemon::failed_start_counter(&command);
             run(command, &console)
         }
         Err(error) => handle_parse_error(error, &invocation, &console),
@@ -141,7 +141,7 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
     let (command, path) = invocation.innermost_command();
     match usage::classify_parse_error(error, &command, &path) {
         usage::ParseOutcome::HelpRequested(help) => {
-            let help = match console.style() {
+            let help = match console.colour_style() {
                 crate::cli::render::ColourStyle::Colour => help.render().ansi().to_string(),
                 crate::cli::render::ColourStyle::Plain => help.render().to_string(),
             };

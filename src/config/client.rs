@@ -63,14 +63,14 @@ impl fmt::Display for DaemonLocation {
 
 /// The daemon selection from one source: flags, environment or file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DaemonSelectionLayer {
+pub struct DaemonPortOrSocket {
     /// The client port.
     pub port: Option<Port>,
     /// An explicit address, which overrides the port.
     pub socket: Option<DaemonLocation>,
 }
 
-impl DaemonSelectionLayer {
+impl DaemonPortOrSocket {
     fn daemon(self) -> Option<DaemonSelector> {
         self.socket.map(DaemonSelector::At).or(self.port.map(DaemonSelector::OfPort))
     }
@@ -116,33 +116,33 @@ impl DaemonSelector {
 
     /// Selects the daemon from the flags, the environment, the settings files or the default, in that order.
     pub fn resolve(
-        flags: DaemonSelectionLayer,
+        flags: DaemonPortOrSocket,
         environment: &Environment,
         files: &file::Client,
     ) -> Result<Self, EnvVariableError> {
-        Ok(Self::configured(flags, environment, files)?.unwrap_or_default())
+        Ok(Self::resolve_if_configured(flags, environment, files)?.unwrap_or_default())
     }
 
     /// Like [`Self::resolve`], but `None` if no source names a daemon.
-    pub(crate) fn configured(
-        flags: DaemonSelectionLayer,
+    pub(crate) fn resolve_if_configured(
+        flags: DaemonPortOrSocket,
         environment: &Environment,
         files: &file::Client,
     ) -> Result<Option<Self>, EnvVariableError> {
         if let Some(daemon) = flags.daemon() {
             return Ok(Some(daemon));
         }
-        let environment = DaemonSelectionLayer {
+        let environment = DaemonPortOrSocket {
             port: parse_env_variable("PEERMON_CLIENT_PORT", environment.client_port.as_deref())?,
             socket: parse_env_variable("PEERMON_SOCKET", environment.socket.as_deref())?,
         };
-        let files = DaemonSelectionLayer { port: files.port, socket: files.socket.clone() };
+        let files = DaemonPortOrSocket { port: files.port, socket: files.socket.clone() };
         Ok(environment.daemon().or(files.daemon()))
     }
 }
 
 /// Reads a client's settings files and returns them with any warnings. The user's file overrides the system's.
-pub fn read_files(environment: &Environment) -> Result<(FileSettings, Vec<FileWarning>), SettingsFileError> {
+pub fn read_settings_files(environment: &Environment) -> Result<(FileSettings, Vec<FileWarning>), SettingsFileError> {
     let mut settings = FileSettings::default();
     let mut warnings = Vec::new();
     for path in paths::client_settings_paths(environment) {
@@ -167,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn precedence_is_flags_then_environment_then_files() {
+    fn daemon_selection_prefers_flags_then_env_then_files() {
         let flags = [
-            DaemonSelectionLayer::default(),
-            DaemonSelectionLayer { port: port("1"), socket: None },
-            DaemonSelectionLayer { port: port("1"), socket: socket("/f") },
+            DaemonPortOrSocket::default(),
+            DaemonPortOrSocket { port: port("1"), socket: None },
+            DaemonPortOrSocket { port: port("1"), socket: socket("/f") },
         ];
         let environments = [
             Environment::default(),
@@ -204,11 +204,11 @@ mod tests {
     #[test]
     fn invalid_environment_variable_is_named_in_error() {
         let environment = Environment { client_port: Some("70000".into()), ..Environment::default() };
-        let error = DaemonSelector::resolve(DaemonSelectionLayer::default(), &environment, &file::Client::default())
+        let error = DaemonSelector::resolve(DaemonPortOrSocket::default(), &environment, &file::Client::default())
             .expect_err("the port is out of range");
         assert_eq!(error.to_string(), "'70000' is not a port (1 to 65534) (PEERMON_CLIENT_PORT)");
         // Sources with lower precedence are not even parsed.
-        let flags = DaemonSelectionLayer { port: port("1990"), socket: None };
+        let flags = DaemonPortOrSocket { port: port("1990"), socket: None };
         assert!(DaemonSelector::resolve(flags, &environment, &file::Client::default()).is_ok());
     }
 

@@ -15,14 +15,14 @@ use crate::model::{HostName, Label};
 
 /// A file that a daemon reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FileSource {
+pub enum DefaultOrExplicitPath {
     /// The default path. The file may be missing.
     Default(PathBuf),
     /// A configured path. The file must exist.
     Explicit(PathBuf),
 }
 
-impl FileSource {
+impl DefaultOrExplicitPath {
     fn new(explicit: Option<PathBuf>, default: PathBuf) -> Self {
         explicit.map_or(Self::Default(default), Self::Explicit)
     }
@@ -52,13 +52,13 @@ pub struct DaemonSettings {
     /// The report interval T.
     pub interval: Interval,
     /// Whether the host only collects metrics and accepts no work.
-    pub collector: bool,
+    pub is_monitor_only: bool,
     /// The list of seed hosts.
-    pub seeds: FileSource,
+    pub seeds: DefaultOrExplicitPath,
     /// Accepted address prefixes.
-    pub valid_ips: FileSource,
+    pub valid_ips: DefaultOrExplicitPath,
     /// The cluster key file.
-    pub key: FileSource,
+    pub key: DefaultOrExplicitPath,
     /// Whether to refuse to start without a key.
     pub require_key: bool,
     /// Whether to sign this host's records.
@@ -81,11 +81,11 @@ pub struct DaemonSettings {
     /// Overrides the detected number of CPUs.
     pub cores: Option<u32>,
     /// Overrides the detected total memory, in MiB.
-    pub memory: Option<u32>,
+    pub memory_override_mib: Option<u32>,
     /// The host's labels, sorted.
     pub labels: Vec<Label>,
     /// What is published about logged-in users.
-    pub users: UserSharingSettings,
+    pub user_sharing: UserSharingSettings,
     /// The directories whose free space is published, by name.
     pub monitored_dirs: Vec<(Arc<str>, PathBuf)>,
     /// The history retention in hours.
@@ -170,7 +170,7 @@ impl DaemonConfigSources {
         if !unknown_keys.is_empty() {
             return Err(DaemonSettingsError::UnknownKeys(unknown_keys));
         }
-        let environment = self.environment_layer()?;
+        let environment = self.settings_from_environment()?;
         let FileSettings { gossip, host, client, sense, history, log, warnings, .. } =
             self.flags.clone().or(environment).or(file);
         let mut labels = host.labels.unwrap_or_default();
@@ -193,10 +193,10 @@ impl DaemonConfigSources {
             tcp: client.tcp.unwrap_or(true),
             legacy_port: client.legacy_port,
             interval: gossip.interval.unwrap_or(Interval::DEFAULT),
-            collector: host.collector.unwrap_or(false),
-            seeds: FileSource::new(gossip.machines, paths.seeds),
-            valid_ips: FileSource::new(gossip.valid_ips, paths.valid_ips),
-            key: FileSource::new(gossip.key_file, paths.key),
+            is_monitor_only: host.collector.unwrap_or(false),
+            seeds: DefaultOrExplicitPath::new(gossip.machines, paths.seeds),
+            valid_ips: DefaultOrExplicitPath::new(gossip.valid_ips, paths.valid_ips),
+            key: DefaultOrExplicitPath::new(gossip.key_file, paths.key),
             require_key: gossip.require_key.unwrap_or(false),
             signs_records: gossip.authentic.unwrap_or(true),
             discovery: gossip.discovery.unwrap_or(true),
@@ -207,9 +207,12 @@ impl DaemonConfigSources {
             interface,
             is_address_from_flags: flags.advertise.is_some() || flags.interface.is_some(),
             cores: host.cores.map(|Count(cores)| cores),
-            memory: host.memory.and_then(|MemorySize(bytes)| u32::try_from(bytes >> 20).ok()).filter(|mib| *mib > 0),
+            memory_override_mib: host
+                .memory
+                .and_then(|MemorySize(bytes)| u32::try_from(bytes >> 20).ok())
+                .filter(|mib| *mib > 0),
             labels,
-            users: UserSharingSettings {
+            user_sharing: UserSharingSettings {
                 share_count: host.share_presence.unwrap_or(true),
                 share_names: host.share_users.unwrap_or(false),
                 console: host.console.map(|ConsoleSetting(policy)| policy).unwrap_or_default(),
@@ -229,7 +232,7 @@ impl DaemonConfigSources {
         })
     }
 
-    fn environment_layer(&self) -> Result<FileSettings, DaemonSettingsError> {
+    fn settings_from_environment(&self) -> Result<FileSettings, DaemonSettingsError> {
         let log = self.environment.log.as_deref().map(OsStr::to_string_lossy);
         let variable_error = |error| DaemonSettingsError::Variable { name: "PEERMON_LOG", error };
         let log = log.map(|text| text.parse()).transpose().map_err(variable_error)?;
@@ -252,17 +255,17 @@ mod tests {
     }
 
     #[test]
-    fn precedence_is_flag_then_file_then_default() {
+    fn flags_override_file_which_overrides_defaults() {
         let mut flags = FileSettings::default();
         flags.gossip.port = Some("1300".parse().unwrap());
         let (dir, source) = source("[gossip]\nport = 1400\ninterval = 5\nmachines = \"m\"\n", flags);
         let settings = source.read().unwrap();
         assert_eq!(settings.port.get(), 1300);
         assert_eq!(settings.interval.get().as_secs(), 5);
-        assert_eq!(settings.seeds, FileSource::Explicit(dir.path().join("peermon/m")));
-        assert_eq!(settings.valid_ips, FileSource::Default(dir.path().join("peermon/valid_ips.txt")));
+        assert_eq!(settings.seeds, DefaultOrExplicitPath::Explicit(dir.path().join("peermon/m")));
+        assert_eq!(settings.valid_ips, DefaultOrExplicitPath::Default(dir.path().join("peermon/valid_ips.txt")));
         assert_eq!(settings.client_port, Port::CLIENT);
-        assert!(settings.tcp && !settings.collector && !settings.require_key);
+        assert!(settings.tcp && !settings.is_monitor_only && !settings.require_key);
     }
 
     #[test]

@@ -21,26 +21,27 @@ const CLIENT_PORT_FIELD_INDEX: usize = 5;
 
 /// The deployment's directory, which may not exist.
 #[must_use]
-pub fn directory(environment: &Environment) -> Option<PathBuf> {
+pub fn deployment_dir(environment: &Environment) -> Option<PathBuf> {
     Some(environment.data_folder.as_ref()?.join(DEPLOYMENT_DIRECTORY))
 }
 
 /// The client port of the network that was deployed to or from this machine. Its daemons may be stopped.
 #[must_use]
 pub fn client_port(environment: &Environment) -> Option<Port> {
-    let directory = directory(environment).filter(|directory| directory.exists())?;
-    let runtime = RuntimeDirs::for_user(environment, privileges::current_uid()).detached;
-    let recorded = runtime.iter().filter(|runtime| privileges::is_owned_by_current_user(runtime)).find_map(|runtime| {
-        fs::read_to_string(runtime.join(PID_AND_PORTS_FILE))
-            .ok()?
-            .split_whitespace()
-            .nth(CLIENT_PORT_FIELD_INDEX)?
-            .parse()
-            .ok()
-    });
-    recorded.or_else(|| {
+    let deployment_dir = deployment_dir(environment).filter(|deployment_dir| deployment_dir.exists())?;
+    let runtime = RuntimeDirs::for_user(environment, privileges::current_uid()).detached_daemon_dirs;
+    let running_daemon_port =
+        runtime.iter().filter(|runtime| privileges::is_owned_by_current_user(runtime)).find_map(|runtime| {
+            fs::read_to_string(runtime.join(PID_AND_PORTS_FILE))
+                .ok()?
+                .split_whitespace()
+                .nth(CLIENT_PORT_FIELD_INDEX)?
+                .parse()
+                .ok()
+        });
+    running_daemon_port.or_else(|| {
         let mut saved: serde_json::Value =
-            serde_json::from_slice(&fs::read(directory.join(NETWORK_FILE)).ok()?).ok()?;
+            serde_json::from_slice(&fs::read(deployment_dir.join(NETWORK_FILE)).ok()?).ok()?;
         serde_json::from_value(saved.get_mut("client_port")?.take()).ok()
     })
 }

@@ -33,7 +33,7 @@ impl SettingName {
     }
 
     /// Parses `sense.paths.NAME` or `pool.NAME.where`. The name is validated with the file.
-    fn user_named(input: &str) -> Option<Self> {
+    fn parse_user_defined(input: &str) -> Option<Self> {
         let path = input.strip_prefix("sense.paths.").map(|name| Self::new(&["sense", "paths"], name));
         let pool = input.strip_prefix("pool.").and_then(|rest| rest.strip_suffix(".where"));
         path.or(pool.filter(|name| !name.is_empty()).map(|name| Self::new(&["pool", name], "where")))
@@ -60,15 +60,15 @@ impl FromStr for SettingName {
     type Err = NoSuchSetting;
 
     fn from_str(input: &str) -> Result<Self, NoSuchSetting> {
-        let fixed = Self::all().find(|name| name.to_string().eq_ignore_ascii_case(input));
-        if let Some(found) = fixed.or_else(|| Self::user_named(input)) {
+        let built_in_setting = Self::all().find(|name| name.to_string().eq_ignore_ascii_case(input));
+        if let Some(found) = built_in_setting.or_else(|| Self::parse_user_defined(input)) {
             return Ok(found);
         }
         let names: Vec<String> = Self::all().map(|name| name.to_string()).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         // If the table is omitted, suggest a key of that name.
-        let without_table = || Self::all().find(|name| name.key == input).map(|name| name.to_string());
-        let suggestion = closest_match(input, &names).map(str::to_owned).or_else(without_table);
+        let find_by_bare_key = || Self::all().find(|name| name.key == input).map(|name| name.to_string());
+        let suggestion = closest_match(input, &names).map(str::to_owned).or_else(find_by_bare_key);
         let note = match suggestion {
             _ if input.starts_with("pool.") => " (a pool is set as pool.NAME.where)".to_owned(),
             Some(name) => format!(" (did you mean '{name}'?)"),
@@ -85,8 +85,8 @@ pub fn get(path: &Path, text: &str, name: &SettingName) -> Result<Vec<String>, F
     let value = find_table(&document, &name.tables).and_then(|table| table.get(&name.key)).and_then(Item::as_value);
     Ok(match value {
         None => Vec::new(),
-        Some(Value::Array(list)) => list.iter().map(format_plain).collect(),
-        Some(value) => vec![format_plain(value)],
+        Some(Value::Array(list)) => list.iter().map(format_unquoted).collect(),
+        Some(value) => vec![format_unquoted(value)],
     })
 }
 
@@ -144,7 +144,7 @@ fn parse(path: &Path, text: &str) -> Result<DocumentMut, FileWarning> {
 }
 
 /// Formats a value as a user would type it, without quotes.
-fn format_plain(value: &Value) -> String {
+fn format_unquoted(value: &Value) -> String {
     value.as_str().map_or_else(|| value.clone().decorated("", "").to_string(), str::to_owned)
 }
 
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn set_reaches_keys_in_nested_tables() {
+    fn keys_in_nested_tables_can_be_set() {
         assert_set_result("", "sense.checks.disk", &["warn"], "[sense.checks]\ndisk = \"warn\"\n");
         assert_set_result("", "pool.big.where", &["cores>8"], "[pool.big]\nwhere = \"cores>8\"\n");
         let dotted = "[sense]\npaths.data = \"/data\"\n";

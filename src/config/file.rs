@@ -234,7 +234,7 @@ pub struct FileSettings {
 }
 
 /// The tables and their keys.
-const TABLES: &[(&str, &[&str])] = &[
+const KEYS_BY_TABLE: &[(&str, &[&str])] = &[
     ("gossip", Gossip::KEYS),
     ("host", Host::KEYS),
     ("sense", Sense::KEYS),
@@ -290,11 +290,11 @@ impl FileSettings {
         let to_warning = |error: toml::de::Error| toml_error(path, text, error.span(), error.message());
         let mut settings: Self = toml::from_str(text).map_err(to_warning)?;
         let root = DeTable::parse(text).map_err(to_warning)?.into_inner();
-        let locate = |problems: Vec<(usize, String)>| {
+        let to_located_warnings = |problems: Vec<(usize, String)>| {
             problems.into_iter().map(|(offset, message)| warning_at_offset(offset, message)).collect()
         };
-        settings.warnings = locate(find_suspicious_values(&root, &settings));
-        Ok((settings, locate(unknown_keys(&root))))
+        settings.warnings = to_located_warnings(find_suspicious_values(&root, &settings));
+        Ok((settings, to_located_warnings(unknown_keys(&root))))
     }
 
     /// Merges two files. Values set here override those in `other`.
@@ -318,8 +318,8 @@ impl FileSettings {
 
     /// All valid keys, as pairs of table (empty for the top level) and key.
     pub fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-        let in_tables = TABLES.iter().flat_map(|(table, keys)| keys.iter().map(|key| (*table, *key)));
-        in_tables.chain(ROOT_KEYS.iter().map(|key| ("", *key)))
+        let table_key_pairs = KEYS_BY_TABLE.iter().flat_map(|(table, keys)| keys.iter().map(|key| (*table, *key)));
+        table_key_pairs.chain(ROOT_KEYS.iter().map(|key| ("", *key)))
     }
 
     fn resolve_paths(&mut self, dir: &Path) {
@@ -366,13 +366,13 @@ fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
             closest_match(&excerpt(key), known_keys).map_or(String::new(), |name| format!(" (did you mean '{name}'?)"));
         unknown.push((offset, format!("{message}{suggestion}")));
     };
-    let table_names: Vec<&str> = TABLES.iter().map(|(name, _)| *name).collect();
+    let table_names: Vec<&str> = KEYS_BY_TABLE.iter().map(|(name, _)| *name).collect();
     for (key, value) in root {
         let name = key.get_ref().as_ref();
         if name == POOL_TABLE {
             continue;
         }
-        let known_keys = TABLES.iter().find(|(table, _)| *table == name).map(|(_, keys)| *keys);
+        let known_keys = KEYS_BY_TABLE.iter().find(|(table, _)| *table == name).map(|(_, keys)| *keys);
         match (known_keys, value.get_ref().as_table()) {
             (Some(known_keys), Some(table)) => {
                 for key in table.keys() {

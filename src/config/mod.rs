@@ -1,8 +1,8 @@
 //! Turns flags, environment variables and files into validated settings.
 //!
-//! [`paths`] locates the files, [`file`] reads `peermon.toml` and [`edit`] changes its text. [`machines`] and
+//! [`paths`] locates the files, [`file`] reads `peermon.toml` and [`edit`] changes its text. [`seeds`] and
 //! [`valid_ips`] read the line-based formats of PeerMon 1.1. [`values`] has the value types that all sources share, and
-//! [`client`] and [`choose`] the settings common to all clients.
+//! [`client`] and [`policy_name`] the settings common to all clients.
 //!
 //! This module neither writes files nor prints. Non-fatal problems are returned as [`FileWarning`]s.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: reads the environment")]
@@ -26,7 +26,7 @@ pub mod valid_ips;
 pub mod values;
 
 pub use crate::os::fs::text_file::{AllowedFileTypes, NotRegularFile, TEXT_FILE_BYTES_MAX};
-pub use daemon::{DaemonConfigSources, DaemonSettings, FileSource};
+pub use daemon::{DaemonConfigSources, DaemonSettings, DefaultOrExplicitPath};
 pub use file::FileSettings;
 pub use lines::FileWarning;
 pub use nearest::closest_match;

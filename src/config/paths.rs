@@ -143,10 +143,10 @@ pub fn client_settings_paths(environment: &Environment) -> Vec<PathBuf> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeDirs {
     /// A user's daemon that runs in the foreground or under `systemd --user`.
-    pub session: Option<PathBuf>,
+    pub session_daemon_dir: Option<PathBuf>,
     /// A user's detached daemon, which outlives the session and takes the first usable directory. Any user could create
     /// the one in `/tmp`.
-    pub detached: Vec<PathBuf>,
+    pub detached_daemon_dirs: Vec<PathBuf>,
     /// The system daemon.
     pub system: PathBuf,
 }
@@ -156,8 +156,8 @@ impl RuntimeDirs {
     #[must_use]
     pub fn for_user(environment: &Environment, uid: u32) -> Self {
         Self {
-            session: environment.runtime_folder.as_ref().map(|dir| dir.join("peermon")),
-            detached: environment
+            session_daemon_dir: environment.runtime_folder.as_ref().map(|dir| dir.join("peermon")),
+            detached_daemon_dirs: environment
                 .host_state_folder
                 .iter()
                 .cloned()
@@ -171,9 +171,9 @@ impl RuntimeDirs {
 /// The directory for a daemon's drain and history. Hosts that share a home directory each have their own.
 #[must_use]
 pub fn state_dir(scope: DaemonScope, environment: &Environment, uid: u32) -> PathBuf {
-    let RuntimeDirs { session, system, .. } = RuntimeDirs::for_user(environment, uid);
+    let RuntimeDirs { session_daemon_dir, system, .. } = RuntimeDirs::for_user(environment, uid);
     let dir = match scope {
-        DaemonScope::User => environment.host_state_folder.clone().or(session),
+        DaemonScope::User => environment.host_state_folder.clone().or(session_daemon_dir),
         DaemonScope::System => environment.service_state_folder.clone(),
     };
     dir.unwrap_or(system)
@@ -206,8 +206,8 @@ impl fmt::Display for DaemonEndpoint {
 /// The addresses at which clients of user `uid` look for the daemon with `client_port`, in search order.
 #[must_use]
 pub fn candidate_endpoints(environment: &Environment, uid: u32, client_port: Port) -> Vec<DaemonEndpoint> {
-    let RuntimeDirs { session, detached, system } = RuntimeDirs::for_user(environment, uid);
-    let dirs = session.into_iter().chain(detached).chain([system]);
+    let RuntimeDirs { session_daemon_dir, detached_daemon_dirs, system } = RuntimeDirs::for_user(environment, uid);
+    let dirs = session_daemon_dir.into_iter().chain(detached_daemon_dirs).chain([system]);
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, client_port.get()));
     dirs.map(|dir| DaemonEndpoint::Unix(socket_path(&dir, client_port)))
         .chain([DaemonEndpoint::Tcp(loopback)])

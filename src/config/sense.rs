@@ -143,8 +143,8 @@ impl FromStr for HistoryHours {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let with_unit = || Some(parse::duration::parse(text).ok()?.as_secs_f64() / 3_600.0);
-        match parse::number(text).or_else(with_unit) {
+        let parse_duration_as_hours = || Some(parse::duration::parse(text).ok()?.as_secs_f64() / 3_600.0);
+        match parse::number(text).or_else(parse_duration_as_hours) {
             Some(hours) if hours.fract() == 0.0 && (0.0..=f64::from(Self::MAX)).contains(&hours) => {
                 Ok(Self(hours as u8))
             }

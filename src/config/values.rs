@@ -260,7 +260,7 @@ impl FromStr for Count {
     }
 }
 
-/// The number of daemons in a demo: 1 to [`Daemons::MAX`].
+/// The number of daemons in a demo: 1 to [`DaemonCount::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DaemonCount(pub usize);
 
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn port_is_valid_only_if_next_port_exists() {
+    fn only_ports_from_1_to_65534_are_accepted() {
         assert_eq!("65534".parse::<Port>().unwrap().next_port(), 65535);
         assert_all_rejected::<Port>(&["0", "65535", "70000", "x", "", "-1", "1.5"]);
     }

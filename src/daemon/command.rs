@@ -9,7 +9,7 @@ use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
-use crate::model::reservation::{Hold, SubscriptionTopic};
+use crate::model::reservation::{HoldReservationRequest, SubscriptionTopic};
 use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
 use crate::scheduler::placement::pending::ClientProcess;
 use crate::wire::client::Reply;
@@ -48,7 +48,7 @@ pub(super) struct ReloadedConfig {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ReservationOperation {
     Claim(NodeId, Claim),
-    Hold(Hold),
+    Hold(HoldReservationRequest),
     Release(u64),
     Subscribe(SubscriptionTopic),
 }
@@ -66,5 +66,5 @@ pub(super) struct ReservationCall {
 pub(crate) struct ResolvedSeeds {
     pub addresses: Vec<SocketAddr>,
     /// Whether some names do not resolve yet.
-    pub is_unresolved: bool,
+    pub has_unresolved_names: bool,
 }

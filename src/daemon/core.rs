@@ -12,11 +12,11 @@ use crossbeam::channel::{Receiver, Sender};
 use nix::poll::PollTimeout;
 use tracing::{debug, error, info, warn};
 
-use super::clients::snapshot::{ProbeResults, Snapshot, SnapshotRequest};
+use super::clients::snapshot::{NetworkDiagnostics, Snapshot, SnapshotRequest};
 use super::command::{CoreCommand, ReloadedConfig};
 use super::file_limit::SPARE_FDS_THRESHOLD;
-use super::files::ConfigFiles;
-use super::log::{self, RejectSummary};
+use super::files::ConfigFilesInUse;
+use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
@@ -30,7 +30,7 @@ use super::sensors::health::HealthState;
 use super::shared::SharedState;
 use super::startup;
 use super::store::drain::DrainRecord;
-use super::store::history_feed::{HistoryFeed, HistorySample};
+use super::store::history_feed::{HistorySample, HistorySampleSender};
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
 use crate::config::{DaemonConfigSources, DaemonSettings};
@@ -48,7 +48,7 @@ const ADDRESS_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const ADDRESS_SCAN_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// How often rejected datagrams are summarised in the log.
-const REJECT_SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Minimum time between reloads, however often SIGHUP arrives.
 const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ pub(super) struct CoreThread {
     /// The rows of the last snapshot, reused if unchanged.
     pub rows: Vec<Arc<Row>>,
     /// `None` if history is disabled.
-    pub history: Option<HistoryFeed>,
+    pub history: Option<HistorySampleSender>,
     /// Set when a reload is requested.
     pub reload_requested: Arc<AtomicBool>,
     /// Requests to the seed resolver.
@@ -74,7 +74,7 @@ pub(super) struct CoreThread {
     /// Where the settings are reloaded from.
     pub source: DaemonConfigSources,
     pub settings: DaemonSettings,
-    pub files: Arc<ConfigFiles>,
+    pub files: Arc<ConfigFilesInUse>,
     pub address_tracker: AddressTracker,
     pub sensors: Sensors,
     pub reservations: ReservationService,
@@ -87,11 +87,11 @@ pub(super) struct CoreThread {
     /// Jobs that local clients placed recently.
     pub recent_placements: RecentPlacements,
     /// Number of facts that do not fit in the host metadata.
-    pub omitted_facts: usize,
+    pub omitted_fact_count: usize,
     /// Lets worker threads report back to the core.
     pub command_sender: WakingSender<CoreCommand>,
     /// Set by the client thread on every iteration, for the watchdog.
-    pub client_thread_progress: Arc<AtomicBool>,
+    pub client_thread_heartbeat: Arc<AtomicBool>,
 }
 
 impl CoreThread {
@@ -103,23 +103,23 @@ impl CoreThread {
         let descriptors: Vec<BorrowedFd<'_>> = sockets.descriptors().chain([waker.as_fd()]).collect();
         let mut poller = create_poller(&descriptors, file_limit);
         loop {
-            let ready = poller.wait(self.timeout(&housekeeping));
+            let ready = poller.wait(self.poll_timeout(&housekeeping));
             let (is_woken, has_errors) = (ready.has_input(descriptors.len() - 1), ready.has_errors);
             if is_woken {
                 waker.clear();
             }
             self.shared.record_core_loop_iteration(self.cannot_reach_peers());
             if has_errors {
-                self.transport.receive_errors(&mut buffer);
+                self.transport.receive_socket_errors(&mut buffer);
             }
             // An error that is not in the error queue is cleared only by a read.
-            self.transport.receive_and_tick(&mut buffer, |index| has_errors || ready.has_input(index));
+            self.transport.receive_datagrams_and_run_timers(&mut buffer, |index| has_errors || ready.has_input(index));
             while is_woken && let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::ReloadFinished(result) => self.finish_reload(&mut housekeeping, result),
-                    CoreCommand::ExternalFacts(source, facts) => self.record_sample(source, &facts),
+                    CoreCommand::ExternalFacts(source, facts) => self.record_external_facts(source, &facts),
                     CoreCommand::Reservation(call) => {
-                        let user_settings = &self.settings.users;
+                        let user_settings = &self.settings.user_sharing;
                         self.reservations.handle_call(
                             &mut self.transport,
                             call,
@@ -143,7 +143,7 @@ impl CoreThread {
                         for (target, message) in messages {
                             self.transport.membership.send(Destination::Member(target), Message::Past(message));
                         }
-                        self.transport.run_actions();
+                        self.transport.run_membership_actions();
                     }
                     CoreCommand::Seeds(seeds) => {
                         self.address_tracker.set_seeds(seeds);
@@ -166,13 +166,13 @@ impl CoreThread {
     }
 
     /// The time until the next timer that needs a wake-up of its own.
-    fn timeout(&self, housekeeping: &HousekeepingSchedule) -> PollTimeout {
+    fn poll_timeout(&self, housekeeping: &HousekeepingSchedule) -> PollTimeout {
         let now = clock::now();
         let is_reload_requested = self.reload_requested.load(Ordering::Relaxed);
         let deadlines = [
             Some(housekeeping.next_address_scan_time),
             self.reservations.deadline(&self.transport),
-            self.history.as_ref().map(HistoryFeed::deadline),
+            self.history.as_ref().map(HistorySampleSender::deadline),
             is_reload_requested.then_some(housekeeping.next_reload_time),
             // An overdue notification is waiting for the client thread.
             Some(housekeeping.next_watchdog_time).filter(|due| *due > now),
@@ -190,25 +190,25 @@ impl CoreThread {
             match self.sensors.take_initial_sample() {
                 Some(sample) => {
                     let sample = self.apply_configured_overrides(sample);
-                    self.transport.publish(&sample);
+                    self.transport.publish_local_sample(&sample);
                 }
                 None => self.sensors.request_sample(),
             }
         }
         if let Some(sample) = self.sensors.take_sample(clock::now()) {
             let sample = self.apply_configured_overrides(sample);
-            self.transport.publish(&sample);
+            self.transport.publish_local_sample(&sample);
         }
     }
 
     /// Stores an external sensor's facts. The ledger sees a GPU sample at once, without waiting for the next report.
-    fn record_sample(&mut self, source: FactSource, facts: &OptionalFacts) {
+    fn record_external_facts(&mut self, source: FactSource, facts: &OptionalFacts) {
         let now = clock::now();
-        self.external_facts.replace(now, source, facts);
+        self.external_facts.replace_facts_from_source(now, source, facts);
         if source == FactSource::Sensor {
             let mut gpu_sample = HostFacts::default();
             self.external_facts.add_to_facts(now, &mut gpu_sample);
-            self.transport.membership.observe_gpus(now, &gpu_sample);
+            self.transport.membership.handle_gpu_sample(now, &gpu_sample);
         }
     }
 
@@ -223,7 +223,7 @@ impl CoreThread {
 
     /// The rows of all hosts that have an address.
     fn current_rows(&mut self, now: Timestamp) -> Vec<Arc<Row>> {
-        self.rows = self.transport.membership.node().rows(now, &self.rows);
+        self.rows = self.transport.membership.node().host_table_rows(now, &self.rows);
         self.rows.retain(|row| !row.card.endpoint.address.is_unspecified());
         self.rows.clone()
     }
@@ -233,9 +233,9 @@ impl CoreThread {
         let now = clock::now();
         let rows = self.current_rows(now);
         let (node, session) = (self.transport.membership.node(), self.transport.membership.session());
-        let probe_results = || ProbeResults {
+        let network_diagnostics = || NetworkDiagnostics {
             connectivity_test: node.connectivity_test_results(now).unwrap_or_default(),
-            intervals: node.report_intervals_in_use(),
+            gossip_intervals_in_use: node.report_intervals_in_use(),
         };
         Snapshot {
             taken_at: now,
@@ -244,13 +244,13 @@ impl CoreThread {
             rows,
             summary: node.summary(now),
             has_cluster_key: session.is_keyed(),
-            rejects: session.reject_counts(),
+            rejected_datagram_counts: session.reject_counts(),
             no_address_reason: self.address_tracker.no_address_reason().map(ToString::to_string),
-            unresponsive_ip_family: self.address_tracker.silent_family(),
+            unresponsive_ip_family: self.address_tracker.unresponsive_ip_family(),
             traffic: self.transport.traffic,
             kernel_dropped_datagrams: self.transport.sockets.kernel_drops(),
-            files: Arc::clone(&self.files),
-            probe_results: (request == SnapshotRequest::Probe).then(probe_results),
+            config_files: Arc::clone(&self.files),
+            network_diagnostics: (request == SnapshotRequest::Probe).then(network_diagnostics),
         }
     }
 
@@ -265,22 +265,22 @@ impl CoreThread {
                 self.reload_requested.store(true, Ordering::Relaxed);
             }
         }
-        if housekeeping.reload.check_overdue(now) {
+        if housekeeping.reload.mark_overdue_if_timed_out(now) {
             error!("reload is blocked reading a file; peermon status shows which");
             notify::notify_ready();
         }
-        if housekeeping.clock_jumps.has_jumped() {
+        if housekeeping.clock_jump_detector.has_jumped() {
             info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
-            self.transport.handle_input(NodeInput::ClockJumped { wall_seconds: clock::wall_seconds() });
+            self.transport.handle_input(NodeInput::ClockJumped { unix_seconds: clock::wall_seconds() });
         }
         if std::mem::take(&mut self.transport.is_scan_due) || housekeeping.earliest_address_scan_time <= now {
-            self.track_host_name();
-            self.track_address(now, housekeeping);
+            self.update_host_name();
+            self.update_advertised_address(now, housekeeping);
             let interval = self.address_tracker.scan_interval(now, housekeeping.address_scan_interval);
             (housekeeping.earliest_address_scan_time, housekeeping.next_address_scan_time) =
                 (now.after(interval - interval / 4), now.after(interval));
         }
-        if let Some(mut feed) = self.history.take_if(|feed| feed.due <= now) {
+        if let Some(mut feed) = self.history.take_if(|feed| feed.next_sample_time <= now) {
             feed.send(HistorySample {
                 taken_at: now,
                 local_id: self.transport.membership.node().id(),
@@ -288,16 +288,16 @@ impl CoreThread {
             });
             self.history = Some(feed);
         }
-        if housekeeping.next_reject_summary_time <= now {
-            housekeeping.next_reject_summary_time = now.after(REJECT_SUMMARY_INTERVAL);
+        if housekeeping.next_rejection_log_time <= now {
+            housekeeping.next_rejection_log_time = now.after(REJECTION_LOG_INTERVAL);
             let rejects = self.transport.membership.session().reject_counts();
-            housekeeping.summary.log_increase(rejects);
+            housekeeping.summary.log_new_rejections(rejects);
             let suppressed = self.transport.log_rate_limiter.reset();
-            log::log_suppressed(suppressed);
+            log::log_suppressed_line_count(suppressed);
         }
         if let Some(interval) = housekeeping.watchdog_interval
             && housekeeping.next_watchdog_time <= now
-            && self.client_thread_progress.swap(false, Ordering::Relaxed)
+            && self.client_thread_heartbeat.swap(false, Ordering::Relaxed)
         {
             housekeeping.next_watchdog_time = now.after(interval);
             notify::ping_watchdog();
@@ -306,7 +306,7 @@ impl CoreThread {
 
     /// Whether the seed names should be resolved frequently, because this host cannot reach its peers.
     fn cannot_reach_peers(&self) -> bool {
-        self.transport.is_alone() || self.address_tracker.is_address_lost()
+        self.transport.has_no_peer_contact() || self.address_tracker.is_address_lost()
     }
 
     /// Wakes the resolver. The shared flag is updated first: the resolver reads it to decide whether to retry within a
@@ -317,12 +317,15 @@ impl CoreThread {
     }
 
     /// Starts advertising an address once a usable one exists, and follows address changes.
-    fn track_address(&mut self, now: Timestamp, housekeeping: &mut HousekeepingSchedule) {
-        let was_waiting = self.address_tracker.no_address_reason().is_some();
+    fn update_advertised_address(&mut self, now: Timestamp, housekeeping: &mut HousekeepingSchedule) {
+        let had_no_address = self.address_tracker.no_address_reason().is_some();
         let (was_lost, previous_address) =
             (self.address_tracker.is_address_lost(), self.address_tracker.identity().endpoint.address);
-        let new_identity =
-            self.address_tracker.scan(now, now.since(housekeeping.started_at), &self.transport.peer_activity());
+        let new_identity = self.address_tracker.rescan_addresses(
+            now,
+            now.since(housekeeping.started_at),
+            &self.transport.peer_activity(),
+        );
         let no_address_reason = self.address_tracker.no_address_reason();
         if let Some(identity) = new_identity {
             let address = identity.endpoint.address;
@@ -331,16 +334,16 @@ impl CoreThread {
                 self.transport.record_address_change();
             }
             self.transport.handle_input(NodeInput::AddressChanged(identity));
-            if no_address_reason.is_none() && (address_changed || was_waiting) {
-                match self.address_tracker.silent_family() {
+            if no_address_reason.is_none() && (address_changed || had_no_address) {
+                match self.address_tracker.unresponsive_ip_family() {
                     Some(family) => info!("this host's address is now {address}: no replies over {family}"),
                     None => info!("this host's address is now {address}"),
                 }
-                if !self.address_tracker.follows_interfaces() {
-                    self.address_tracker.warn_if_not_allowed(&self.settings.valid_ips);
+                if !self.address_tracker.allowlist_uses_interfaces() {
+                    self.address_tracker.warn_if_not_in_valid_ips(&self.settings.valid_ips);
                 }
             }
-            if self.address_tracker.follows_interfaces() {
+            if self.address_tracker.allowlist_uses_interfaces() {
                 // The `interfaces` entry of valid_ips now means other subnets.
                 self.reload_requested.store(true, Ordering::Relaxed);
             }
@@ -355,21 +358,21 @@ impl CoreThread {
             self.resolve_seeds();
         }
         self.transport.membership.set_messaging_disabled(no_address_reason.is_some());
-        self.transport.membership.avoid_address_family(now, self.address_tracker.silent_family());
-        if was_waiting && no_address_reason.is_none() {
+        self.transport.membership.avoid_address_family(now, self.address_tracker.unresponsive_ip_family());
+        if had_no_address && no_address_reason.is_none() {
             self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
-        let is_alone = no_address_reason.is_none() && self.transport.is_alone();
-        if is_alone && !housekeeping.was_alone {
+        let is_alone = no_address_reason.is_none() && self.transport.has_no_peer_contact();
+        if is_alone && !housekeeping.had_no_peers {
             self.resolve_seeds();
         }
-        housekeeping.was_alone = is_alone;
+        housekeeping.had_no_peers = is_alone;
     }
 
     /// Applies configured overrides to a sample and adds external facts, drains and placements.
     fn apply_configured_overrides(&mut self, mut sample: HostFacts) -> HostFacts {
-        let DaemonSettings { cores, memory, users: user_settings, .. } = &self.settings;
-        UserPresence::apply_settings(
+        let DaemonSettings { cores, memory_override_mib: memory, user_sharing: user_settings, .. } = &self.settings;
+        UserPresence::apply_privacy_settings(
             &mut sample,
             user_settings.share_count,
             user_settings.share_names,
@@ -384,19 +387,19 @@ impl CoreThread {
         facts::Gpus::apply_privacy(&mut sample, user_settings.share_count, user_settings.share_names);
         self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
         let (now, member) = (clock::now(), &self.transport.membership);
-        self.health.evaluate(now, self.settings.interval.get(), &mut sample, || {
-            facts::may_drain(member.node().id(), &member.hosts(now))
+        self.health.drain_if_check_failing(now, self.settings.interval.get(), &mut sample, || {
+            facts::may_drain_local_host(member.node().id(), &member.hosts(now))
         });
         self.recent_placements.add_to_facts(now, &mut sample);
-        let omitted_facts = sample.trim_metadata(self.address_tracker.metadata_capacity());
-        if std::mem::replace(&mut self.omitted_facts, omitted_facts) < omitted_facts {
-            warn!("host metadata is too large, so {omitted_facts} facts are omitted; use fewer or shorter labels");
+        let omitted_fact_count = sample.trim_metadata(self.address_tracker.metadata_bytes_available());
+        if std::mem::replace(&mut self.omitted_fact_count, omitted_fact_count) < omitted_fact_count {
+            warn!("host metadata is too large, so {omitted_fact_count} facts are omitted; use fewer or shorter labels");
         }
         sample
     }
 
     /// Follows changes of the host name, which DHCP may set after startup. A configured name takes precedence.
-    fn track_host_name(&mut self) {
+    fn update_host_name(&mut self) {
         match startup::host_name(&self.settings) {
             Ok(name) => {
                 if let Some(identity) = self.address_tracker.set_name(name) {
@@ -429,19 +432,19 @@ impl CoreThread {
             .set_labels(settings.labels.clone(), keyring.key_ids())
             .map_err(|error| error.to_string())?;
         self.address_tracker.set_allowed_networks(allowed_networks.clone());
-        self.address_tracker.warn_if_not_allowed(&settings.valid_ips);
-        let metadata_facts = self.address_tracker.identity().metadata_facts.clone();
+        self.address_tracker.warn_if_not_in_valid_ips(&settings.valid_ips);
+        let metadata_facts = self.address_tracker.identity().encoded_metadata.clone();
         self.transport.membership.reload(clock::now(), keyring, allowed_networks, metadata_facts);
-        self.transport.run_actions();
+        self.transport.run_membership_actions();
         // The send fails only if the process is exiting.
         let _ = self.resolver.send(ResolverRequest::SetSeeds(seeds));
-        self.files = Arc::new(ConfigFiles::from_settings(&self.source, &settings));
+        self.files = Arc::new(ConfigFilesInUse::from_settings(&self.source, &settings));
         let hosts_lacking_key = self.transport.membership.node().summary(clock::now()).members_without_preferred_key;
         if hosts_lacking_key > 0 {
             info!("{hosts_lacking_key} hosts do not have this host's first key yet");
         }
         self.settings = settings;
-        self.track_host_name();
+        self.update_host_name();
         Ok(())
     }
 }
@@ -462,16 +465,16 @@ fn create_poller<'a>(descriptors: &[BorrowedFd<'a>], file_limit: u64) -> Poller<
 /// Deadlines and state of the housekeeping tasks.
 #[derive(Debug)]
 struct HousekeepingSchedule {
-    clock_jumps: ClockJumpDetector,
-    summary: RejectSummary,
+    clock_jump_detector: ClockJumpDetector,
+    summary: RejectedDatagramLogger,
     watchdog_interval: Option<Duration>,
     started_at: Timestamp,
-    was_alone: bool,
+    had_no_peers: bool,
     address_scan_interval: Duration,
     /// From this time, the address check runs early if the thread is awake anyway.
     earliest_address_scan_time: Timestamp,
     next_address_scan_time: Timestamp,
-    next_reject_summary_time: Timestamp,
+    next_rejection_log_time: Timestamp,
     reload: ReloadState,
     next_reload_time: Timestamp,
     next_watchdog_time: Timestamp,
@@ -481,16 +484,16 @@ impl HousekeepingSchedule {
     fn new(now: Timestamp, interval: Duration) -> Self {
         let address_scan_interval = (interval / 2).clamp(ADDRESS_SCAN_INTERVAL_MIN, ADDRESS_SCAN_INTERVAL_MAX);
         Self {
-            clock_jumps: ClockJumpDetector::start(),
-            summary: RejectSummary::default(),
+            clock_jump_detector: ClockJumpDetector::start(),
+            summary: RejectedDatagramLogger::default(),
             // Notify twice per watchdog timeout.
             watchdog_interval: notify::watchdog_timeout().map(|limit| limit / 2),
             started_at: now,
-            was_alone: true,
+            had_no_peers: true,
             address_scan_interval,
             earliest_address_scan_time: now,
             next_address_scan_time: now,
-            next_reject_summary_time: now.after(REJECT_SUMMARY_INTERVAL),
+            next_rejection_log_time: now.after(REJECTION_LOG_INTERVAL),
             reload: ReloadState::default(),
             next_reload_time: now,
             next_watchdog_time: now,

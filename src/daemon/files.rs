@@ -11,7 +11,7 @@ use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::seeds::{self, HostAddress};
 use crate::config::valid_ips::{self, ValidIpsError};
 use crate::config::values::Port;
-use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, FileSource, FileWarning};
+use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, DefaultOrExplicitPath, FileWarning};
 use crate::model::{ConfiguredProperties, FileInUse, NetworkList};
 use crate::os::fs::secret::{self, SecretError, TrustedOwners};
 use crate::os::net::addresses;
@@ -52,24 +52,24 @@ pub enum FilesError {
 
 /// The paths of the configuration files in use.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ConfigFiles {
+pub(super) struct ConfigFilesInUse {
     pub private: bool,
     pub settings: FileInUse,
     pub seed_file: FileInUse,
     pub valid_ips: FileInUse,
     pub key: FileInUse,
     /// Which values are configured rather than detected.
-    pub configured_properties: ConfiguredProperties,
+    pub overridden_properties: ConfiguredProperties,
 }
 
-impl ConfigFiles {
+impl ConfigFilesInUse {
     pub fn from_settings(source: &DaemonConfigSources, settings: &DaemonSettings) -> Self {
         let path_bytes = |path: &Path| path.as_os_str().as_bytes().into();
-        let to_file_in_use = |source: &FileSource| FileInUse {
+        let to_file_in_use = |source: &DefaultOrExplicitPath| FileInUse {
             path: path_bytes(source.path()),
             named: match source {
-                FileSource::Default(_) => false,
-                FileSource::Explicit(_) => true,
+                DefaultOrExplicitPath::Default(_) => false,
+                DefaultOrExplicitPath::Explicit(_) => true,
             },
         };
         let default_settings_path =
@@ -83,10 +83,10 @@ impl ConfigFiles {
             seed_file: to_file_in_use(&settings.seeds),
             valid_ips: to_file_in_use(&settings.valid_ips),
             key: to_file_in_use(&settings.key),
-            configured_properties: ConfiguredProperties {
+            overridden_properties: ConfiguredProperties {
                 name: settings.name.is_some(),
                 cores: settings.cores.is_some(),
-                memory: settings.memory.is_some(),
+                memory: settings.memory_override_mib.is_some(),
             },
         }
     }
@@ -130,8 +130,8 @@ pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, FilesEr
 
 /// The owner and group that a daemon running as `uid` accepts for its key file.
 #[must_use]
-pub fn trusted_owners(realm: DaemonScope, uid: u32) -> TrustedOwners {
-    let gid = match realm {
+pub fn trusted_owners(daemon_scope: DaemonScope, uid: u32) -> TrustedOwners {
+    let gid = match daemon_scope {
         DaemonScope::System => privileges::daemon_gid(),
         // A private key is never shared with a group, and a group lookup would load the name service.
         DaemonScope::User => None,
@@ -141,46 +141,48 @@ pub fn trusted_owners(realm: DaemonScope, uid: u32) -> TrustedOwners {
 
 /// The seed hosts in `file` (`None` if the default file is absent), and warnings about invalid lines.
 pub fn load_seeds(
-    file: &FileSource,
+    file: &DefaultOrExplicitPath,
     source: AllowedFileTypes,
     port: Port,
 ) -> Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), FilesError> {
     match (seeds::read(file.path(), source, port), file) {
         (Ok((seeds, warnings)), _) => Ok((Some(seeds), warnings)),
-        (Err(error), FileSource::Default(_)) if error.kind() == io::ErrorKind::NotFound => Ok((None, Vec::new())),
+        (Err(error), DefaultOrExplicitPath::Default(_)) if error.kind() == io::ErrorKind::NotFound => {
+            Ok((None, Vec::new()))
+        }
         (Err(error), source) => Err(FilesError::SeedFile { path: source.path().into(), error }),
     }
 }
 
 /// The allowed networks in `file`, with `interfaces` expanded, and warnings about invalid lines.
 pub fn load_valid_ips(
-    file: &FileSource,
+    file: &DefaultOrExplicitPath,
     source: AllowedFileTypes,
 ) -> Result<(NetworkList, Vec<FileWarning>), FilesError> {
     let (mut list, warnings) = valid_ips::read(file.path(), source)?;
     if list.follows_interfaces() {
-        list = list.with_interfaces(addresses::networks());
+        list = list.with_interfaces(addresses::interface_subnets());
     }
     match file {
         // A mistyped path must not allow all addresses.
-        FileSource::Explicit(path) if !path.exists() => {
+        DefaultOrExplicitPath::Explicit(path) if !path.exists() => {
             let error = io::Error::from(io::ErrorKind::NotFound);
             Err(ValidIpsError::Unreadable { path: path.clone(), error }.into())
         }
-        FileSource::Explicit(_) | FileSource::Default(_) => Ok((list, warnings)),
+        DefaultOrExplicitPath::Explicit(_) | DefaultOrExplicitPath::Default(_) => Ok((list, warnings)),
     }
 }
 
 /// The keys in `file`, or `None` if the default file is absent.
-pub fn load_keyring(file: &FileSource, trusted: TrustedOwners) -> Result<Option<Keyring>, FilesError> {
+pub fn load_keyring(file: &DefaultOrExplicitPath, trusted: TrustedOwners) -> Result<Option<Keyring>, FilesError> {
     let path = file.path();
     match (secret::read(path, trusted, |text| Keyring::parse(text).is_ok())?, file) {
         (Some(text), _) => {
             let keyring = Keyring::parse(&text).map_err(|error| FilesError::Key { path: path.into(), error })?;
             Ok(Some(keyring))
         }
-        (None, FileSource::Explicit(path)) => Err(FilesError::NoKeyFile(path.clone())),
-        (None, FileSource::Default(_)) => Ok(None),
+        (None, DefaultOrExplicitPath::Explicit(path)) => Err(FilesError::NoKeyFile(path.clone())),
+        (None, DefaultOrExplicitPath::Default(_)) => Ok(None),
     }
 }
 

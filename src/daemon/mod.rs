@@ -66,23 +66,23 @@ pub struct StartOptions {
     /// Whether the daemon runs in the background, with a pid file and log next to its socket.
     pub detached: bool,
     /// Whether its stderr is systemd's journal, which adds the time to each line and takes a priority.
-    pub journal: bool,
+    pub logs_to_journal: bool,
 }
 
 /// Candidate directories for the client socket, in order of preference.
 #[must_use]
 pub fn runtime_dirs(source: &DaemonConfigSources, detached: bool) -> Vec<PathBuf> {
     let dirs = RuntimeDirs::for_user(&source.environment, privileges::current_uid());
-    match (source.scope, dirs.session) {
+    match (source.scope, dirs.session_daemon_dir) {
         (DaemonScope::System, _) => vec![dirs.system],
         (DaemonScope::User, Some(session)) if !detached => vec![session],
-        (DaemonScope::User, _) => dirs.detached,
+        (DaemonScope::User, _) => dirs.detached_daemon_dirs,
     }
 }
 
 /// Runs a daemon until TERM or INT.
 pub fn run(options: StartOptions) -> Result<(), StartError> {
-    let style = if options.journal { LogStyle::Journal } else { LogStyle::Timestamped };
+    let style = if options.logs_to_journal { LogStyle::Journal } else { LogStyle::Timestamped };
     let stalls = StallTracker::default();
     let log = Log::start(options.settings.log, style, &stalls).map_err(system_error("start a thread"))?;
     let result = run_until_stopped(options, &log, stalls);
@@ -94,7 +94,7 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
     let resources = StartupResources::acquire(&options, log)?;
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])
         .map_err(|error| StartError::System { action: "wait for signals", error })?;
-    install_abort_hook(log.clone());
+    install_abort_on_panic_hook(log.clone());
     let (network, keyed) = (options.settings.network.clone(), resources.keyring.has_secret_key());
     let (interval, key) = (options.settings.interval.get(), options.settings.key.path().to_owned());
     let name = resources.name.clone();
@@ -102,7 +102,7 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
         Some(reason) => format!("waiting for an address ({reason})"),
         None => format!("at {}", resources.address_tracker.identity().endpoint.socket()),
     };
-    resources.address_tracker.warn_if_not_allowed(&options.settings.valid_ips);
+    resources.address_tracker.warn_if_not_in_valid_ips(&options.settings.valid_ips);
     resources.address_tracker.warn_if_no_address();
     let threads = Threads::start(options, resources, stalls, log.clone())?;
     info!(
@@ -153,7 +153,7 @@ fn warn_if_no_cluster_key(key: &Path) {
 }
 
 /// A daemon that lost a thread would appear healthy without working.
-fn install_abort_hook(log: Log) {
+fn install_abort_on_panic_hook(log: Log) {
     panic::set_hook(Box::new(move |panic| {
         error!("internal error: {panic}");
         log.flush();
@@ -188,17 +188,17 @@ mod tests {
     fn panic_in_any_thread_aborts_process() {
         if env::var_os(PANIC_ENV_VAR).is_some() {
             let log = Log::start(LogLevel::Error, LogStyle::Bare, &StallTracker::default()).unwrap();
-            install_abort_hook(log);
+            install_abort_on_panic_hook(log);
             // Without the hook this process would succeed, because the thread's result is ignored.
             let _ = thread::spawn(|| panic!("a thread of a daemon")).join();
             thread::sleep(Duration::from_secs(1));
             return;
         }
-        let inner = Command::new(env::current_exe().unwrap())
+        let child_test_run = Command::new(env::current_exe().unwrap())
             .args(["--exact", TEST_NAME])
             .env(PANIC_ENV_VAR, "1")
             .output()
             .unwrap();
-        assert_eq!(inner.status.signal(), Some(ABORT_SIGNAL), "{inner:?}");
+        assert_eq!(child_test_run.status.signal(), Some(ABORT_SIGNAL), "{child_test_run:?}");
     }
 }

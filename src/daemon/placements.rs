@@ -7,11 +7,11 @@ use crate::facts::{HostFacts, PLACEMENT_TARGETS_MAX, PlacedJobs};
 use crate::model::{NodeId, Timestamp};
 
 /// After this long, the target's own load average shows the job.
-const ADVERTISE_DURATION: Duration = Duration::from_secs(60);
+const PLACEMENT_ADVERTISE_DURATION: Duration = Duration::from_secs(60);
 
 /// Token bucket for the extra reports that placements trigger. Each report goes to all peers.
-const TOKEN_BUCKET_SIZE: u32 = 8;
-const REFILL_INTERVAL: Duration = Duration::from_secs(2);
+const EXTRA_REPORT_BURST_MAX: u32 = 8;
+const TOKEN_REFILL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The most recent placements.
 #[derive(Debug, Default)]
@@ -25,11 +25,11 @@ pub(super) struct RecentPlacements {
 impl RecentPlacements {
     /// Records a placement. Returns whether to send a report immediately.
     pub fn record(&mut self, now: Timestamp, target: NodeId, jobs: u8) -> bool {
-        self.entries.retain(|(placed_at, ..)| now.since(*placed_at) < ADVERTISE_DURATION);
+        self.entries.retain(|(placed_at, ..)| now.since(*placed_at) < PLACEMENT_ADVERTISE_DURATION);
         match self
             .entries
             .iter_mut()
-            .find(|(placed_at, id, _)| *id == target && now.since(*placed_at) < REFILL_INTERVAL)
+            .find(|(placed_at, id, _)| *id == target && now.since(*placed_at) < TOKEN_REFILL_INTERVAL)
         {
             Some((_, _, total_jobs)) => *total_jobs = total_jobs.saturating_add(jobs),
             None => self.entries.push_back((now, target, jobs)),
@@ -38,18 +38,19 @@ impl RecentPlacements {
             self.entries.pop_front();
         }
         let refilled_tokens =
-            u32::try_from(now.since(self.last_refill).as_micros() / REFILL_INTERVAL.as_micros()).unwrap_or(u32::MAX);
+            u32::try_from(now.since(self.last_refill).as_micros() / TOKEN_REFILL_INTERVAL.as_micros())
+                .unwrap_or(u32::MAX);
         if refilled_tokens > 0 {
             (self.tokens_used, self.last_refill) = (self.tokens_used.saturating_sub(refilled_tokens), now);
         }
-        let has_token = self.tokens_used < TOKEN_BUCKET_SIZE;
+        let has_token = self.tokens_used < EXTRA_REPORT_BURST_MAX;
         self.tokens_used += u32::from(has_token);
         has_token
     }
 
     /// Adds the recent placements to this host's facts.
     pub fn add_to_facts(&self, now: Timestamp, facts: &mut HostFacts) {
-        let recent = self.entries.iter().filter(|(placed_at, ..)| now.since(*placed_at) < ADVERTISE_DURATION);
+        let recent = self.entries.iter().filter(|(placed_at, ..)| now.since(*placed_at) < PLACEMENT_ADVERTISE_DURATION);
         let placements = recent.map(|(placed_at, target, jobs)| PlacedJobs {
             target: *target,
             jobs: *jobs,

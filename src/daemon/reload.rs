@@ -58,7 +58,7 @@ impl ReloadState {
     }
 
     /// Returns true once when the reload becomes overdue.
-    pub fn check_overdue(&mut self, now: Timestamp) -> bool {
+    pub fn mark_overdue_if_timed_out(&mut self, now: Timestamp) -> bool {
         match self {
             Self::Running(since) if now.since(*since) >= RELOAD_TIMEOUT => {
                 *self = Self::Overdue;
@@ -70,7 +70,7 @@ impl ReloadState {
 }
 
 /// Returns `new` with the running values of the settings that need a restart, and logs those that differ.
-fn keep_startup_settings(running: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
+fn keep_restart_only_settings(running: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
     fn keep_running_value<T: Clone + PartialEq>(key: &str, running: &T, new: &mut T) {
         if running != new {
             warn!("restart the daemon to apply the new value of {key}");
@@ -84,7 +84,7 @@ fn keep_startup_settings(running: &DaemonSettings, mut new: DaemonSettings) -> D
     keep_running_value("[gossip] max_datagram", &running.max_datagram, &mut new.max_datagram);
     keep_running_value("[gossip] authentic", &running.signs_records, &mut new.signs_records);
     keep_running_value("[gossip] discovery", &running.discovery, &mut new.discovery);
-    keep_running_value("[host] collector", &running.collector, &mut new.collector);
+    keep_running_value("[host] collector", &running.is_monitor_only, &mut new.is_monitor_only);
     keep_running_value("[host] advertise", &running.advertise, &mut new.advertise);
     keep_running_value("[host] interface", &running.interface, &mut new.interface);
     keep_running_value("[client] port", &running.client_port, &mut new.client_port);
@@ -102,7 +102,7 @@ fn read_config(
     stalls: &StallTracker,
 ) -> Result<ReloadedConfig, String> {
     let track_read = |path: &Path| {
-        let guard = stalls.begin(&Arc::from(format!("reading {}", path.display())));
+        let guard = stalls.track_call(&Arc::from(format!("reading {}", path.display())));
         fuse::wait_for_read_by_child(path);
         guard
     };
@@ -110,7 +110,7 @@ fn read_config(
         DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let settings = {
         let _guard = track_read(&settings_path);
-        keep_startup_settings(running, source.read().map_err(|error| error.to_string())?)
+        keep_restart_only_settings(running, source.read().map_err(|error| error.to_string())?)
     };
     let seeds = {
         let _guard = track_read(settings.seeds.path());

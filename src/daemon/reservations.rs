@@ -7,13 +7,13 @@ use std::{io, thread};
 
 use crossbeam::channel::{self, Receiver};
 
-use super::clients::snapshot::CoreBusyError;
+use super::clients::snapshot::CoreThreadBusyError;
 use super::command::{CoreCommand, ReservationCall, ReservationOperation};
 use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
 use crate::model::Timestamp;
-use crate::model::reservation::{HoldAnswer, SubscriptionTopic};
+use crate::model::reservation::{HoldReservationAnswer, SubscriptionTopic};
 use crate::os::clock;
 use crate::os::process::processes;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
@@ -34,43 +34,43 @@ const CACHED_USER_NAMES_MAX: usize = 256;
 
 /// Creates the two ends.
 pub(super) fn create_service_and_handle(
-    core: WakingSender<CoreCommand>,
+    core_commands: WakingSender<CoreCommand>,
 ) -> io::Result<(ReservationService, ReservationServiceHandle)> {
     let ((sender, events), waker) = (channel::unbounded(), Arc::new(Waker::new()?));
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
         names: UserNames::default(),
-        reported: Default::default(),
+        last_reported_state: Default::default(),
         next_idle_tick: clock::now(),
         next_report: clock::now(),
         is_report_due: false,
     };
-    Ok((service, ReservationServiceHandle { core, events, waker, timed_out_call: None }))
+    Ok((service, ReservationServiceHandle { core_commands, events, waker, timed_out_call_reply: None }))
 }
 
 /// The client thread's end.
 #[derive(Debug)]
 pub(crate) struct ReservationServiceHandle {
-    core: WakingSender<CoreCommand>,
+    core_commands: WakingSender<CoreCommand>,
     events: Receiver<SubscriptionTopic>,
     /// Readable when there are events, or the daemon is stopping.
     pub(super) waker: Arc<Waker>,
     /// A call that timed out. Until it is answered, further calls fail at once.
-    timed_out_call: Option<Receiver<Reply>>,
+    timed_out_call_reply: Option<Receiver<Reply>>,
 }
 
 impl ReservationServiceHandle {
     pub(super) fn call(&mut self, client: ClientProcess, operation: ReservationOperation) -> Reply {
-        if self.timed_out_call.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
+        if self.timed_out_call_reply.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
             let (reply, replies) = channel::bounded(1);
             // The core thread ends only with the process.
-            let _ = self.core.send(CoreCommand::Reservation(ReservationCall { operation, client, reply }));
+            let _ = self.core_commands.send(CoreCommand::Reservation(ReservationCall { operation, client, reply }));
             match replies.recv_timeout(CALL_TIMEOUT) {
                 Ok(reply) => return reply,
-                Err(_) => self.timed_out_call = Some(replies),
+                Err(_) => self.timed_out_call_reply = Some(replies),
             }
         }
-        Reply::Refused(CoreBusyError.to_string())
+        Reply::Refused(CoreThreadBusyError.to_string())
     }
 
     pub fn take_events(&self) -> Vec<SubscriptionTopic> {
@@ -85,7 +85,7 @@ pub(super) struct ReservationService {
     events: WakingSender<SubscriptionTopic>,
     names: UserNames,
     /// The reserved GPUs in the last report, those of them that had a user name, and the number of waiters.
-    reported: ((u32, u32), usize),
+    last_reported_state: ((u32, u32), usize),
     next_idle_tick: Timestamp,
     next_report: Timestamp,
     is_report_due: bool,
@@ -100,18 +100,18 @@ impl ReservationService {
             ReservationOperation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
             // A running job is not checked, because the host's id changes with its address.
             ReservationOperation::Hold(hold) if hold.host != local_id && hold.running_on == 0 => {
-                Reply::Held(HoldAnswer::WrongDaemon)
+                Reply::Held(HoldReservationAnswer::WrongDaemon)
             }
             ReservationOperation::Hold(hold) => {
                 let name = shares_user_names.then(|| self.names.get(uid)).flatten();
                 Reply::Held(endpoint.ledger.hold(now, hold, ReservationOwner { uid, pid, name }))
             }
             ReservationOperation::Release(request) => {
-                endpoint.ledger.release(now, request, uid);
+                endpoint.ledger.release_reservation(now, request, uid);
                 Reply::Ack
             }
             ReservationOperation::Subscribe(topic) => {
-                if topic == SubscriptionTopic::Sample && !endpoint.ledger.has_sample() {
+                if topic == SubscriptionTopic::Sample && !endpoint.ledger.has_gpu_sample() {
                     let _ = self.events.send(topic);
                 }
                 Reply::Ack
@@ -124,13 +124,13 @@ impl ReservationService {
     /// Runs timers, sends messages and events, and reports changed reservations to other hosts.
     pub fn run(&mut self, transport: &mut Transport) {
         let now = clock::now();
-        let is_idle = self.deadline(transport).is_none() && self.reported == Default::default();
+        let is_idle = self.deadline(transport).is_none() && self.last_reported_state == Default::default();
         let is_due = !is_idle || self.next_idle_tick <= now;
         if is_due {
             self.next_idle_tick = now.after(IDLE_TICK_INTERVAL);
             transport.membership.update_reservations(now, |endpoint| endpoint.tick(now, processes::is_alive));
         }
-        transport.run_actions();
+        transport.run_membership_actions();
         if transport.membership.reservations().has_events() {
             for topic in transport.membership.take_reservation_events() {
                 let _ = self.events.send(topic);
@@ -146,7 +146,7 @@ impl ReservationService {
             },
         );
         let state = (state, transport.membership.reservations().ledger.waiting_count());
-        self.is_report_due |= std::mem::replace(&mut self.reported, state) != state;
+        self.is_report_due |= std::mem::replace(&mut self.last_reported_state, state) != state;
         if self.is_report_due && self.next_report <= now {
             (self.is_report_due, self.next_report) = (false, now.after(REPORT_INTERVAL_MIN));
             transport.handle_input(NodeInput::LocalStateChanged);
@@ -158,7 +158,7 @@ impl ReservationService {
         transport
             .membership
             .reservations()
-            .deadline()
+            .next_tick_deadline()
             .into_iter()
             .chain(self.is_report_due.then_some(self.next_report))
             .min()
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_name_cache_serves_active_users() {
+    fn user_name_cache_accepts_new_users_when_full() {
         let entry = |uid| (uid, Arc::new(OnceLock::from("ada".to_owned())));
         let mut names = UserNames((10..).take(CACHED_USER_NAMES_MAX).map(entry).collect());
         assert_eq!(names.get(10).as_deref(), Some("ada"));

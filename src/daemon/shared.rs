@@ -19,13 +19,13 @@ pub(super) struct SharedState {
     pub log: Log,
     /// Time of the core's last iteration, in microseconds.
     last_core_loop_time: AtomicI64,
-    is_alone: AtomicBool,
+    has_no_peer_contact: AtomicBool,
 }
 
 impl SharedState {
     pub fn new(stalls: StallTracker, log: Log) -> Self {
         let last_core_loop_time = AtomicI64::new(clock::now().as_micros());
-        Self { seeds: Mutex::default(), stalls, log, last_core_loop_time, is_alone: AtomicBool::new(true) }
+        Self { seeds: Mutex::default(), stalls, log, last_core_loop_time, has_no_peer_contact: AtomicBool::new(true) }
     }
 
     /// The lines of machines.txt with their addresses.
@@ -34,14 +34,14 @@ impl SharedState {
     }
 
     /// Records an iteration of the core.
-    pub fn record_core_loop_iteration(&self, is_alone: bool) {
+    pub fn record_core_loop_iteration(&self, has_no_peer_contact: bool) {
         self.last_core_loop_time.store(clock::now().as_micros(), Ordering::Relaxed);
-        self.is_alone.store(is_alone, Ordering::Relaxed);
+        self.has_no_peer_contact.store(has_no_peer_contact, Ordering::Relaxed);
     }
 
     /// Whether this host has no contact with any peer.
-    pub fn is_alone(&self) -> bool {
-        self.is_alone.load(Ordering::Relaxed)
+    pub fn has_no_peer_contact(&self) -> bool {
+        self.has_no_peer_contact.load(Ordering::Relaxed)
     }
 
     /// Time since the core's last iteration, normally at most a second.

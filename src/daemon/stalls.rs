@@ -29,7 +29,7 @@ pub(super) struct OngoingCallGuard {
 
 impl StallTracker {
     /// Registers a call, described as in `reading /proc/loadavg`.
-    pub fn begin(&self, description: &Arc<str>) -> OngoingCallGuard {
+    pub fn track_call(&self, description: &Arc<str>) -> OngoingCallGuard {
         let mut entries = self.entries();
         // Entries are ordered by id, and therefore by start time.
         let id = entries.last().map_or(0, |last| last.id + 1);
@@ -66,14 +66,14 @@ mod tests {
     #[test]
     fn stalled_calls_are_listed_oldest_first_until_they_end() {
         let tracker = StallTracker::default();
-        let (first, second) = (tracker.begin(&"one".into()), tracker.begin(&"two".into()));
+        let (first, second) = (tracker.track_call(&"one".into()), tracker.track_call(&"two".into()));
         let stalled_after = |delay: Duration| -> Vec<String> {
             tracker.stalled_calls(clock::now().after(delay)).into_iter().map(|call| call.what).collect()
         };
         assert_eq!(stalled_after(Duration::ZERO), [""; 0]);
         assert_eq!(stalled_after(STALL_THRESHOLD), ["one", "two"]);
         drop(first);
-        let third = tracker.begin(&"three".into());
+        let third = tracker.track_call(&"three".into());
         assert_eq!(stalled_after(STALL_THRESHOLD), ["two", "three"]);
         drop((second, third));
         assert_eq!(stalled_after(STALL_THRESHOLD), [""; 0]);

@@ -22,7 +22,7 @@ use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::model::{HostName, HostNameError, NetworkList};
 use crate::os::clock;
-use crate::os::fs::runtime::{self, ClientSocket, PidFile, SocketAccess, SocketSetupError};
+use crate::os::fs::runtime::{self, ClientListenSocket, PidFile, SocketAccess, SocketSetupError};
 use crate::os::net::sockets::{BindError, GossipSockets};
 use crate::os::process::privileges::{self, Account, MemoryProtection, PrivilegeDropError};
 
@@ -93,9 +93,9 @@ pub(super) struct StartupResources {
 /// The client listeners, closed on drop.
 #[derive(Debug)]
 pub(super) struct Listeners {
-    pub unix: Option<ClientSocket>,
+    pub unix: Option<ClientListenSocket>,
     /// The socket for group `peermon-admin`, which may drain this host.
-    pub admin: Option<ClientSocket>,
+    pub admin: Option<ClientListenSocket>,
     pub tcp: Option<TcpListener>,
     pub legacy_tcp: Option<TcpListener>,
     _pid: Option<PidFile>,
@@ -107,7 +107,7 @@ impl StartupResources {
         let file_limit = raise_file_limit();
         let target_account = account_to_switch_to(settings.scope)?;
         let name = host_name(settings)?;
-        let sockets = GossipSockets::bind(address::listen_mode(settings), settings.port.get())?;
+        let sockets = GossipSockets::bind(address::listen_address(settings), settings.port.get())?;
         let unsupported_options = sockets.unsupported_options();
         if !unsupported_options.is_empty() {
             info!(
@@ -119,17 +119,20 @@ impl StartupResources {
         let legacy_tcp = settings.legacy_port.map(listen_tcp).transpose()?;
         let dirs = runtime_dirs(&options.source, options.detached);
         // Create a sole candidate now: the system directory needs root.
-        let sole_dir = if let [sole_dir] = &dirs[..] { Some(sole_dir) } else { None };
-        let created_dir = sole_dir.map(|sole_dir| {
-            runtime::ensure_dir(sole_dir, socket_access(settings.scope), target_account).map(|()| sole_dir)
+        let only_runtime_dir = if let [only_runtime_dir] = &dirs[..] { Some(only_runtime_dir) } else { None };
+        let created_dir = only_runtime_dir.map(|only_runtime_dir| {
+            runtime::ensure_dir(only_runtime_dir, socket_access(settings.scope), target_account)
+                .map(|()| only_runtime_dir)
         });
         drop_privileges(settings.scope, target_account)?;
 
         let InitialConfig { seed_hosts, allowed_networks, keyring, address_tracker } =
             InitialConfig::read(settings, name.clone())?;
         let socket_result = match created_dir {
-            Some(created_dir) => created_dir.and_then(|sole_dir| create_client_socket(settings, sole_dir)),
-            None => runtime::in_first_usable_dir(&dirs, |dir| create_client_socket(settings, dir)),
+            Some(created_dir) => {
+                created_dir.and_then(|only_runtime_dir| create_client_socket(settings, only_runtime_dir))
+            }
+            None => runtime::run_in_first_usable_dir(&dirs, |dir| create_client_socket(settings, dir)),
         };
         let listeners = Listeners { legacy_tcp, ..Listeners::open(options, log, socket_result, tcp)? };
         Ok(Self { name, sockets, listeners, seed_hosts, allowed_networks, keyring, address_tracker, file_limit })
@@ -169,7 +172,7 @@ impl Listeners {
     fn open(
         options: &StartOptions,
         log: &Log,
-        socket_result: Result<ClientSocket, SocketSetupError>,
+        socket_result: Result<ClientListenSocket, SocketSetupError>,
         tcp: Option<TcpListener>,
     ) -> Result<Self, StartError> {
         let unix = match socket_result {
@@ -185,7 +188,7 @@ impl Listeners {
             unix.as_ref().filter(|_| options.settings.scope == DaemonScope::System).and_then(create_admin_socket);
         let mut pid = None;
         if let (true, Some(socket)) = (options.detached, &unix) {
-            runtime::spawn_touch_thread(socket.path());
+            runtime::spawn_file_touching_thread(socket.path());
             pid = PidFile::create(socket).inspect_err(|error| warn!("cannot write the pid file: {error}")).ok();
             let path = socket.path().with_extension("log");
             if let Err(error) = log.redirect_to(&path) {
@@ -197,9 +200,9 @@ impl Listeners {
 }
 
 /// The account to switch to, if any.
-fn account_to_switch_to(realm: DaemonScope) -> Result<Option<Account>, StartError> {
+fn account_to_switch_to(daemon_scope: DaemonScope) -> Result<Option<Account>, StartError> {
     let current_uid = privileges::current_uid();
-    match (realm, current_uid) {
+    match (daemon_scope, current_uid) {
         (DaemonScope::User, _) => Ok(None),
         (DaemonScope::System, 0) => privileges::daemon_account().ok_or(StartError::NoUser).map(Some),
         (DaemonScope::System, uid) if privileges::daemon_account().is_some_and(|account| account.uid == uid) => {
@@ -210,9 +213,9 @@ fn account_to_switch_to(realm: DaemonScope) -> Result<Option<Account>, StartErro
 }
 
 /// Drops privileges and protects the process memory. Must precede reading the key.
-fn drop_privileges(realm: DaemonScope, target_account: Option<Account>) -> Result<(), PrivilegeDropError> {
+fn drop_privileges(daemon_scope: DaemonScope, target_account: Option<Account>) -> Result<(), PrivilegeDropError> {
     target_account.map_or(Ok(()), privileges::drop_privileges_to)?;
-    privileges::protect_memory(match realm {
+    privileges::protect_memory(match daemon_scope {
         DaemonScope::System => MemoryProtection::Full,
         DaemonScope::User => MemoryProtection::NoCoreDumps,
     });
@@ -236,22 +239,23 @@ fn listen_tcp(port: Port) -> Result<TcpListener, StartError> {
     runtime::listen_tcp(address).map_err(|error| StartError::ClientPort { port, error })
 }
 
-fn socket_access(realm: DaemonScope) -> SocketAccess {
-    match realm {
+fn socket_access(daemon_scope: DaemonScope) -> SocketAccess {
+    match daemon_scope {
         DaemonScope::System => SocketAccess::AllUsers,
         DaemonScope::User => SocketAccess::Private,
     }
 }
 
-fn create_client_socket(settings: &DaemonSettings, dir: &Path) -> Result<ClientSocket, SocketSetupError> {
-    ClientSocket::bind_exclusive(dir, &settings.client_port.to_string(), socket_access(settings.scope))
+fn create_client_socket(settings: &DaemonSettings, dir: &Path) -> Result<ClientListenSocket, SocketSetupError> {
+    ClientListenSocket::bind_exclusive(dir, &settings.client_port.to_string(), socket_access(settings.scope))
 }
 
 /// Creates the administrators' socket next to `socket`, if their group exists.
-fn create_admin_socket(socket: &ClientSocket) -> Option<ClientSocket> {
+fn create_admin_socket(socket: &ClientListenSocket) -> Option<ClientListenSocket> {
     let group = privileges::admin_gid()?;
     let (dir, name) = (socket.path().parent()?, socket.path().with_extension("admin"));
-    let socket_result = ClientSocket::bind_exclusive(dir, name.file_name()?.to_str()?, SocketAccess::Group(group));
+    let socket_result =
+        ClientListenSocket::bind_exclusive(dir, name.file_name()?.to_str()?, SocketAccess::Group(group));
     socket_result
         .inspect_err(|error| warn!("only root can drain this host: {error} (is user peermon in group peermon-admin?)"))
         .ok()

@@ -13,7 +13,7 @@ use super::clients::snapshot::{REQUEST_QUEUE_CAPACITY, SnapshotReader, SnapshotR
 use super::clients::{self, ClientListener};
 use super::command::CoreCommand;
 use super::core::CoreThread;
-use super::files::ConfigFiles;
+use super::files::ConfigFilesInUse;
 use super::log::Log;
 use super::net::transport::Transport;
 use super::net::{address, seeds};
@@ -26,7 +26,7 @@ use super::shared::SharedState;
 use super::stalls::StallTracker;
 use super::startup::{Listeners, StartError, StartupResources};
 use super::store::history::HistoryStore;
-use super::store::history_feed::HistoryFeed;
+use super::store::history_feed::HistorySampleSender;
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
 use super::{StartOptions, reservations, system_error};
@@ -44,10 +44,10 @@ use crate::sensors::{LocalMachine, Metric, SystemdSlice};
 use crate::sensors::{gpu, programs};
 
 /// Backfill messages queued between two history samples: one peer's pieces plus some requests.
-const BACKFILL_QUEUE_CAPACITY: usize = 32;
+const HISTORY_MESSAGE_QUEUE_CAPACITY: usize = 32;
 
 /// Time allowed for announcing the departure. If that fails, peers detect the missed heartbeats.
-const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(500);
+const LEAVE_ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time allowed for saving history and removing runtime files.
 const CLEANUP_TIMEOUT: Duration = Duration::from_millis(300);
@@ -84,7 +84,7 @@ impl Threads {
             mut address_tracker,
             file_limit,
         } = resources;
-        address_tracker.watch_changes(file_limit);
+        address_tracker.watch_interface_changes(file_limit);
         let StartOptions { source, settings, proc_root, .. } = options;
         let now = clock::now();
         let (interval, max_datagram) = (settings.interval.get(), settings.max_datagram.get());
@@ -93,10 +93,10 @@ impl Threads {
             wall_seconds: clock::wall_seconds(),
             seed: entropy::random_u64(),
         };
-        let collector = settings.collector;
+        let is_monitor_only = settings.is_monitor_only;
         let gossip_settings = Settings {
             interval,
-            collector,
+            is_monitor_only,
             allowed_networks,
             hosts_max: HOSTS_MAX,
             max_datagram_bytes: max_datagram,
@@ -106,7 +106,7 @@ impl Threads {
         let use_discovery = settings.discovery && keyring.has_secret_key();
         let membership =
             Membership::new(now, gossip_settings, identity, settings.network.as_str(), keyring, start_params);
-        let (backfill_sender, backfill_receiver) = channel::bounded(BACKFILL_QUEUE_CAPACITY);
+        let (backfill_sender, backfill_receiver) = channel::bounded(HISTORY_MESSAGE_QUEUE_CAPACITY);
         let mut transport = Transport::new(now, membership, sockets, backfill_sender);
         transport.membership.set_messaging_disabled(address_tracker.no_address_reason().is_some());
         let waker = Arc::new(Waker::new().map_err(system_error("create an eventfd"))?);
@@ -114,7 +114,7 @@ impl Threads {
         let commands = WakingSender { sender, waker: Arc::clone(&waker) };
         let shared = Arc::new(SharedState::new(stalls.clone(), log));
 
-        let slice = match settings.scope {
+        let systemd_slice = match settings.scope {
             DaemonScope::System => SystemdSlice::Host,
             DaemonScope::User => SystemdSlice::User,
         };
@@ -122,11 +122,11 @@ impl Threads {
         let paths = source.paths().ok();
         let helper_socket = listeners.unix.as_ref().filter(|_| settings.scope == DaemonScope::User);
         let helper_socket = helper_socket.map(|socket| socket.path().to_owned());
-        let machine = LocalMachine::new(&proc_root, slice);
+        let machine = LocalMachine::new(&proc_root, systemd_slice);
         let metrics = Metric::all(&machine, settings.monitored_dirs.clone());
         let drain_path = drain_file_path(&source, &settings);
         if let (DaemonScope::User, Some(dir)) = (settings.scope, &source.environment.host_state_folder) {
-            rename::adopt_previous_state(dir, settings.client_port.get());
+            rename::move_state_from_old_host_name(dir, settings.client_port.get());
         }
         let sensors = Sensors::start(machine.clone(), metrics, stalls, Arc::clone(&waker))
             .map_err(system_error("start a thread"))?;
@@ -142,7 +142,9 @@ impl Threads {
             .then(|| HistoryStore::open(now, path, hours, settings.history_records_users, backfill_receiver, samples));
         let samples = WakingSender { sender, waker: Arc::clone(&link.waker) };
         let mut core = CoreThread {
-            history: history.as_ref().map(|history| HistoryFeed { due: history.next_due(), samples }),
+            history: history
+                .as_ref()
+                .map(|history| HistorySampleSender { next_sample_time: history.next_due_time(), samples }),
             reservations,
             transport,
             shared: Arc::clone(&shared),
@@ -153,18 +155,18 @@ impl Threads {
             rows: Vec::new(),
             reload_requested: Arc::clone(&reload_requested),
             resolver: resolver.clone(),
-            files: Arc::new(ConfigFiles::from_settings(&source, &settings)),
+            files: Arc::new(ConfigFilesInUse::from_settings(&source, &settings)),
             source,
             settings: settings.clone(),
             address_tracker,
             sensors,
-            omitted_facts: 0,
+            omitted_fact_count: 0,
             health: HealthState::default(),
             recent_placements: RecentPlacements::default(),
             drain_record: drain::read(&drain_path),
             external_facts: ExternalFacts::default(),
             command_sender: commands.clone(),
-            client_thread_progress: Arc::clone(&client_progress),
+            client_thread_heartbeat: Arc::clone(&client_progress),
         };
         let snapshots = SnapshotReader::new(
             WakingSender { sender: request_sender, waker },
@@ -196,7 +198,7 @@ impl Threads {
             let (done_guard, clients_done) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);
             spawn("clients", move || {
-                serve(&listeners, &stop, handler, max_clients, &client_progress);
+                serve_clients(&listeners, &stop, handler, max_clients, &client_progress);
                 drop(listeners);
                 drop(done_guard);
             })?;
@@ -204,17 +206,17 @@ impl Threads {
         };
         {
             let commands = commands.clone();
-            let local = seeds::LocalEndpoint { listen: address::listen_mode(&settings), port: settings.port.get() };
+            let local = seeds::LocalEndpoint { listen: address::listen_address(&settings), port: settings.port.get() };
             let shared = Arc::clone(&shared);
             spawn("seeds", move || {
-                let store_lines = |lines| *shared.seeds() = lines;
+                let store_seed_entries = |lines| *shared.seeds() = lines;
                 seeds::resolver_loop(
                     &resolver_requests,
                     &commands,
                     local,
                     use_discovery,
-                    || shared.is_alone(),
-                    store_lines,
+                    || shared.has_no_peer_contact(),
+                    store_seed_entries,
                 );
             })?;
         }
@@ -222,7 +224,7 @@ impl Threads {
             let gpus = gpu::has_any_gpu(&machine).then(|| HelperProcessKind::Gpus(proc_root.clone()));
             let dir = paths.map(|paths| paths.settings.with_file_name(FACTS_DIR));
             let is_needed = |dir: &PathBuf| {
-                let has_programs = |dir: &Path| !programs::list(dir).is_empty();
+                let has_programs = |dir: &Path| !programs::list_programs(dir).is_empty();
                 has_programs(dir) || has_programs(&dir.with_file_name(CHECKS_DIR)) || settings.has_health_checks
             };
             let programs = dir.filter(is_needed).map(HelperProcessKind::Programs);
@@ -251,7 +253,7 @@ impl Threads {
     pub fn stop(self) {
         let _ = self.commands.send(CoreCommand::Stop);
         // Nothing is sent; this waits for the sender to be dropped.
-        let _ = self.core_done.recv_timeout(DEPARTURE_TIMEOUT);
+        let _ = self.core_done.recv_timeout(LEAVE_ANNOUNCEMENT_TIMEOUT);
         self.stop.store(true, Ordering::Release);
         self.clients_waker.wake();
         let _ = self.clients_done.recv_timeout(CLEANUP_TIMEOUT);
@@ -263,7 +265,7 @@ fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> P
     dir.join(format!("{}.drained", settings.client_port))
 }
 
-fn serve(
+fn serve_clients(
     listeners: &Listeners,
     stop: &AtomicBool,
     handler: RequestHandler,

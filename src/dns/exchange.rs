@@ -80,7 +80,7 @@ impl DnsClient {
     /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a
     /// CNAME too (RFC 4592, 3.3.1), which it would not below an existing name.
     fn is_wildcard_alias(&mut self, owner: &OwnerName) -> Result<bool, DnsError> {
-        let Some(child) = owner.nonexistent_child() else { return Ok(false) };
+        let Some(child) = owner.nonexistent_subdomain() else { return Ok(false) };
         let response = self.look_up(&child, Rtype::A)?;
         let result = message::read_address_records(&response, &child, self.server(), &mut AddressRecordSets::default());
         Ok(matches!(result, Err(DnsError::Alias { .. })))
@@ -101,7 +101,7 @@ impl DnsClient {
     }
 
     /// Applies `change`. Returns `false`, with nothing changed, if the records differ from the prerequisites.
-    pub fn update(&mut self, change: &AddressChange) -> Result<bool, DnsError> {
+    pub fn apply_address_change(&mut self, change: &AddressChange) -> Result<bool, DnsError> {
         let request = message::build_update(self.next_message_id(), change, self.key.as_ref(), wall_seconds())?;
         let response = self.send(&request)?;
         message::is_update_applied(&response, change.owner.zone(), self.server())
@@ -273,7 +273,7 @@ fn is_timeout(error: &io::Error) -> bool {
 fn resolve(name: &str, port: u16, timeout: Duration) -> Result<Vec<SocketAddr>, DnsError> {
     let resolve_error = |reason: &str| DnsError::NoSuchServer { name: name.to_owned(), reason: reason.to_owned() };
     let (_, result) = PendingNameLookups::start([name])
-        .answers(timeout)
+        .wait_for_answers(timeout)
         .next()
         .ok_or_else(|| resolve_error("the resolver timed out"))?;
     let mut addresses = result.map_err(|error| resolve_error(&error.to_string()))?;

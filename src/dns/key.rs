@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_key_in_output_of_key_generators() {
+    fn tsig_key_is_found_in_key_generator_output() {
         let block = format!("key \"k\" {{\n\talgorithm hmac-sha256;\n\tsecret \"{SECRET}\";\n}};\n");
         let yaml = format!("key:\n  - id: k\n    algorithm: hmac-sha256\n    secret: {SECRET}\n");
         for text in [

@@ -36,7 +36,7 @@ pub struct AddressRecordSets {
 impl AddressRecordSets {
     /// Whether the name has these addresses, with this time to live.
     #[must_use]
-    pub fn matches(&self, addresses: &BTreeSet<IpAddr>, ttl: u32) -> bool {
+    pub fn has_addresses_and_ttl(&self, addresses: &BTreeSet<IpAddr>, ttl: u32) -> bool {
         self.addresses == *addresses && self.ttls.iter().all(|record_ttl| *record_ttl == ttl)
     }
 }
@@ -106,7 +106,7 @@ pub(super) fn build_query(
     now: u64,
 ) -> Result<DnsRequest, DnsError> {
     let build = || {
-        let mut question = builder(id, Opcode::QUERY).question();
+        let mut question = new_message_builder(id, Opcode::QUERY).question();
         question.push((owner.to_wire(), rtype))?;
         let mut additional = question.additional();
         match edns {
@@ -130,7 +130,7 @@ pub(super) fn build_update(
 ) -> Result<DnsRequest, DnsError> {
     let name = change.owner.to_wire();
     let build = || {
-        let mut zone = builder(id, Opcode::UPDATE).question();
+        let mut zone = new_message_builder(id, Opcode::UPDATE).question();
         zone.push((change.owner.zone().to_wire(), Rtype::SOA))?;
         // Prerequisites (RFC 2136, 2.4): there is no CNAME, and each record set is unchanged.
         let mut prerequisites = zone.answer();
@@ -156,13 +156,13 @@ pub(super) fn build_update(
     build().map_err(|_| DnsError::TooLarge(change.owner.to_string()))
 }
 
-fn builder(id: u16, opcode: Opcode) -> MessageBuilder<MessageBuffer> {
-    let mut builder =
+fn new_message_builder(id: u16, opcode: Opcode) -> MessageBuilder<MessageBuffer> {
+    let mut new_message_builder =
         MessageBuilder::from_target(StaticCompressor::new(Vec::new())).expect("writing a header to a Vec cannot fail");
-    builder.set_push_limit(MESSAGE_BYTES_MAX);
-    builder.header_mut().set_id(id);
-    builder.header_mut().set_opcode(opcode);
-    builder
+    new_message_builder.set_push_limit(MESSAGE_BYTES_MAX);
+    new_message_builder.header_mut().set_id(id);
+    new_message_builder.header_mut().set_opcode(opcode);
+    new_message_builder
 }
 
 type RawRecord<'a> = Record<&'a Name<Vec<u8>>, UnknownRecordData<Vec<u8>>>;
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn maximum_host_count_fits_in_one_update() {
+    fn addresses_of_500_hosts_fit_in_one_dns_update() {
         let many = (0..500u16).flat_map(|number| {
             let [high, low] = number.to_be_bytes();
             [IpAddr::from([10, 0, high, low]), IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, number])]
@@ -415,7 +415,7 @@ mod tests {
         };
         let mut sets = AddressRecordSets::default();
         read_address_records(&genuine, &owner(), server(), &mut sets).unwrap();
-        assert!(sets.matches(&addresses(&["192.0.2.1"]), 30));
+        assert!(sets.has_addresses_and_ttl(&addresses(&["192.0.2.1"]), 30));
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);

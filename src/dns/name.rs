@@ -109,7 +109,7 @@ impl OwnerName {
     }
 
     /// A nonexistent name below this one, or `None` if that would be too long.
-    pub(super) fn nonexistent_child(&self) -> Option<Self> {
+    pub(super) fn nonexistent_subdomain(&self) -> Option<Self> {
         Self::parse(&format!("_peermon.{}", self.name), &self.zone).ok()
     }
 
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_label_or_full_name_in_any_case() {
+    fn short_and_full_dns_names_parse_case_insensitively() {
         assert_owner_name("peermon", "cs.example.edu", "peermon.cs.example.edu");
         assert_owner_name("peermon.cs.example.edu", "cs.example.edu", "peermon.cs.example.edu");
         assert_owner_name("PeerMon.CS.example.edu.", "cs.EXAMPLE.edu.", "peermon.cs.example.edu");
@@ -214,7 +214,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_valid_name_has_a_wire_form(name in "[a-zA-Z0-9_.*@ -]{0,80}", zone in "[a-z0-9.-]{0,80}") {
+        fn every_valid_dns_name_converts_to_wire_format(name in "[a-zA-Z0-9_.*@ -]{0,80}", zone in "[a-z0-9.-]{0,80}") {
             if let Ok(zone) = zone.parse::<Zone>() {
                 prop_assert!(zone.to_wire().to_string().eq_ignore_ascii_case(&zone.to_string()));
                 if let Ok(owner) = OwnerName::parse(&name, &zone) {

@@ -61,7 +61,7 @@ impl Resolvers {
 
     fn query_servers(&self, name: &str, id: u16) -> Vec<(String, u16)> {
         let Some(query) = build_query(name, id) else { return Vec::new() };
-        let reply = self.servers.iter().find_map(|server| exchange(*server, &query));
+        let reply = self.servers.iter().find_map(|server| send_query_and_receive(*server, &query));
         reply.map(|response| parse_response(&query, response)).unwrap_or_default()
     }
 }
@@ -76,7 +76,7 @@ fn build_query(name: &str, id: u16) -> Option<Vec<u8>> {
     Some(query.finish())
 }
 
-fn exchange(server: SocketAddr, query: &[u8]) -> Option<Vec<u8>> {
+fn send_query_and_receive(server: SocketAddr, query: &[u8]) -> Option<Vec<u8>> {
     let wildcard = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let socket = UdpSocket::bind(wildcard).ok()?;
     socket.connect(server).ok()?;

@@ -41,7 +41,7 @@ pub struct HostFacts {
     /// The host's peermon version.
     pub software: Box<str>,
     /// Whether the host refuses new work regardless of its metrics. This is sent in the report's header, not its body.
-    pub refuses_work: bool,
+    pub refuses_new_jobs: bool,
     /// The optional facts in its reports, including those unknown to this version.
     pub report_facts: OptionalFacts,
     /// The optional facts in its metadata, including those unknown to this version.
@@ -54,13 +54,13 @@ impl HostFacts {
     #[must_use]
     pub fn decode(report: Option<&Body>, metadata: &Body) -> (Self, u32) {
         let mut facts = Self::default();
-        let mut unreadable = 0;
+        let mut unreadable_count = 0;
         if let Some(report) = report {
-            (facts.report_facts, unreadable) = facts.read(FactKind::Report, report);
+            (facts.report_facts, unreadable_count) = facts.read(FactKind::Report, report);
         }
         let (metadata_facts, unreadable_metadata) = facts.read(FactKind::Metadata, metadata);
         facts.metadata_facts = metadata_facts;
-        (facts, unreadable + unreadable_metadata)
+        (facts, unreadable_count + unreadable_metadata)
     }
 
     /// Encodes the report body.
@@ -90,8 +90,8 @@ impl HostFacts {
         LocalSample {
             quick: self.encode_report(),
             slow: self.encode_metadata(),
-            not_offered: self.refuses_work,
-            is_urgent: self.refuses_work != published.refuses_work || has_urgent_change(FactKind::Report),
+            not_offered: self.refuses_new_jobs,
+            is_urgent: self.refuses_new_jobs != published.refuses_new_jobs || has_urgent_change(FactKind::Report),
             outdates_card: has_urgent_change(FactKind::Metadata),
         }
     }
@@ -129,27 +129,27 @@ impl HostFacts {
     /// Decodes a body. Returns the optional facts and the number of undecodable ones.
     fn read(&mut self, kind: FactKind, body: &Body) -> (OptionalFacts, u32) {
         let mut reader = Reader::new(&body.0);
-        let mut unreadable = 0;
+        let mut unreadable_count = 0;
         for fact in FACTS.iter().filter(|fact| fact.kind == kind) {
             let Encoding::Item { read, .. } = fact.encoding else { continue };
             if reader.is_empty() {
                 break;
             }
             let mut item = reader.clone();
-            if reader.skip().is_err() {
-                return (OptionalFacts::default(), unreadable + 1);
+            if reader.skip_item().is_err() {
+                return (OptionalFacts::default(), unreadable_count + 1);
             }
-            unreadable += u32::from(read(&mut item, self).is_err());
+            unreadable_count += u32::from(read(&mut item, self).is_err());
         }
         let mut optional = OptionalFacts::default();
         while !reader.is_empty() {
             let is_readable = read_optional_fact(kind, &mut reader, &mut optional);
-            unreadable += u32::from(is_readable != Ok(true));
+            unreadable_count += u32::from(is_readable != Ok(true));
             if is_readable.is_err() {
                 break;
             }
         }
-        (optional, unreadable)
+        (optional, unreadable_count)
     }
 }
 

@@ -3,18 +3,18 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value, text};
+use super::fields::{Field, HostDetailSection, Unit, Value, text};
 use crate::model::{HostState, HostView, NodeId};
 
 /// The worst result. Layout: level (1 byte), reason.
 const FACT_NUMBER: u32 = 28;
 
 /// The remaining results. Layout: for each, a length (1 byte) and the layout above.
-const OTHERS_NUMBER: u32 = 48;
+const EXTRA_RESULTS_FACT_NUMBER: u32 = 48;
 
 /// Limits on the remaining results, which share the host metadata with labels and custom facts.
-const OTHERS_MAX: usize = 7;
-const OTHERS_BYTES_MAX: usize = 126;
+const EXTRA_RESULTS_MAX: usize = 7;
+const EXTRA_RESULTS_BYTES_MAX: usize = 126;
 
 /// Maximum length of the message.
 const REASON_LEN_MAX: usize = 64;
@@ -22,14 +22,14 @@ const REASON_LEN_MAX: usize = 64;
 /// Checks may drain one in this many hosts, and always at least one.
 const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
 
-pub(super) const FACT: Fact = Fact::optional(
+pub(super) const WORST_RESULT_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Metadata,
     &[
         Field::new("check", "CHECK", "message of the worst health check; empty if all pass", Unit::Text, |host| {
             text(HealthCheckResult::from_host(host).map(|result| result.reason).unwrap_or_default())
         })
-        .with_detail_row(Section::Health, "Check"),
+        .with_detail_row(HostDetailSection::Health, "Check"),
         Field::new(
             "failing",
             "FAILING",
@@ -41,18 +41,20 @@ pub(super) const FACT: Fact = Fact::optional(
                 )
             },
         )
-        .with_detail_row(Section::Health, "Check failing"),
+        .with_detail_row(HostDetailSection::Health, "Check failing"),
     ],
     |bytes| read(bytes).is_some(),
     |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),
 );
 
-pub(super) const OTHERS: Fact = Fact::optional(
-    OTHERS_NUMBER,
+pub(super) const EXTRA_RESULTS_FACT: Fact = Fact::optional(
+    EXTRA_RESULTS_FACT_NUMBER,
     FactKind::Metadata,
     &[],
-    |bytes| read_others(bytes).is_some(),
-    |published, current| published.metadata_facts.get(OTHERS_NUMBER) != current.metadata_facts.get(OTHERS_NUMBER),
+    |bytes| read_extra_results(bytes).is_some(),
+    |published, current| {
+        published.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER) != current.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER)
+    },
 );
 
 /// The severity of a problem.
@@ -90,22 +92,22 @@ impl HealthCheckResult {
     }
 
     /// Adds `results`, worst first, to this host's facts. Returns how many did not fit. Messages are shortened first.
-    pub fn add_all_to(results: &[Self], facts: &mut HostFacts) -> usize {
-        let Some((worst, others)) = results.split_first() else { return 0 };
+    pub fn add_results_to_facts(results: &[Self], facts: &mut HostFacts) -> usize {
+        let Some((worst, extra_results)) = results.split_first() else { return 0 };
         worst.add_to_facts(facts);
-        let reason_max = (OTHERS_BYTES_MAX / others.len().clamp(1, OTHERS_MAX)) - 2;
-        let (mut bytes, mut omitted) = (Vec::new(), others.len());
-        for result in others.iter().take(OTHERS_MAX) {
+        let reason_max = (EXTRA_RESULTS_BYTES_MAX / extra_results.len().clamp(1, EXTRA_RESULTS_MAX)) - 2;
+        let (mut bytes, mut omitted) = (Vec::new(), extra_results.len());
+        for result in extra_results.iter().take(EXTRA_RESULTS_MAX) {
             let len = reason_max.max(result.name_and_message().0.len());
             let reason = result.reason.get(..len).unwrap_or(&result.reason);
-            if bytes.len() + 2 + reason.len() <= OTHERS_BYTES_MAX {
+            if bytes.len() + 2 + reason.len() <= EXTRA_RESULTS_BYTES_MAX {
                 bytes.extend([1 + reason.len() as u8, result.level as u8]);
                 bytes.extend(reason.bytes());
                 omitted -= 1;
             }
         }
         if !bytes.is_empty() {
-            facts.metadata_facts.put(OTHERS_NUMBER, &bytes);
+            facts.metadata_facts.put(EXTRA_RESULTS_FACT_NUMBER, &bytes);
         }
         omitted
     }
@@ -119,8 +121,9 @@ impl HealthCheckResult {
     /// All results that `host` reports, worst first. Older versions report only the worst.
     #[must_use]
     pub fn all_from_host(host: &HostView) -> Vec<Self> {
-        let others = host.further.get(OTHERS_NUMBER).and_then(read_others).unwrap_or_default();
-        Self::from_host(host).into_iter().chain(others).collect()
+        let extra_results =
+            host.further.get(EXTRA_RESULTS_FACT_NUMBER).and_then(read_extra_results).unwrap_or_default();
+        Self::from_host(host).into_iter().chain(extra_results).collect()
     }
 
     /// The worst result in this host's facts.
@@ -149,21 +152,21 @@ fn read(bytes: &[u8]) -> Option<HealthCheckResult> {
     is_plain.then(|| HealthCheckResult { level, reason: reason.to_owned() })
 }
 
-fn read_others(mut bytes: &[u8]) -> Option<Vec<HealthCheckResult>> {
+fn read_extra_results(mut bytes: &[u8]) -> Option<Vec<HealthCheckResult>> {
     let mut results = Vec::new();
     while let Some((len, rest)) = bytes.split_first() {
         let (entry, rest) = rest.split_at_checked(usize::from(*len))?;
         results.push(read(entry)?);
         bytes = rest;
     }
-    (results.len() <= OTHERS_MAX).then_some(results)
+    (results.len() <= EXTRA_RESULTS_MAX).then_some(results)
 }
 
 /// Whether the failing host `local_id` may drain itself, given all known `hosts`. Checks may drain a fifth of the live
 /// hosts, and at least one. Hosts that are already drained come first, then those with the lowest ids, so all hosts
 /// agree.
 #[must_use]
-pub fn may_drain(local_id: NodeId, hosts: &[HostView]) -> bool {
+pub fn may_drain_local_host(local_id: NodeId, hosts: &[HostView]) -> bool {
     let live_hosts = hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
     let (mut count, mut ahead) = (0, 0);
     for host in live_hosts {
@@ -183,17 +186,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_results_keep_their_names() {
+    fn health_check_names_survive_message_truncation() {
         let names = ["sshd", "disk.scratch_1234", "c", "d", "e", "f", "g", "h", "i"];
         let results = names.map(|name| HealthCheckResult::new(HealthCheckLevel::Warning, name, &"x".repeat(60)));
         let mut facts = HostFacts::default();
-        assert_eq!(HealthCheckResult::add_all_to(&results[..4], &mut facts), 0);
+        assert_eq!(HealthCheckResult::add_results_to_facts(&results[..4], &mut facts), 0);
         assert_eq!(HealthCheckResult::from_facts(&facts).as_ref(), results.first());
-        let others = read_others(facts.metadata_facts.get(OTHERS_NUMBER).unwrap()).unwrap();
-        assert_eq!(others.iter().map(|result| result.name_and_message().0).collect::<Vec<_>>(), names[1..4]);
-        assert_eq!(HealthCheckResult::add_all_to(&results, &mut facts), 2);
-        assert!(facts.metadata_facts.get(OTHERS_NUMBER).unwrap().len() <= OTHERS_BYTES_MAX);
-        assert_eq!((read_others(b"\x05\x01a"), read_others(b"\x00")), (None, None));
+        let extra_results = read_extra_results(facts.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER).unwrap()).unwrap();
+        assert_eq!(extra_results.iter().map(|result| result.name_and_message().0).collect::<Vec<_>>(), names[1..4]);
+        assert_eq!(HealthCheckResult::add_results_to_facts(&results, &mut facts), 2);
+        assert!(facts.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER).unwrap().len() <= EXTRA_RESULTS_BYTES_MAX);
+        assert_eq!((read_extra_results(b"\x05\x01a"), read_extra_results(b"\x00")), (None, None));
     }
 
     #[test]

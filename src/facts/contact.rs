@@ -1,10 +1,10 @@
 //! A host's identity, addresses and liveness, which the gossip protocol carries itself.
 
 use super::fact::Fact;
-use super::fields::{Field, Section, Unit, Value, text};
+use super::fields::{Field, HostDetailSection, Unit, Value, text};
 
 /// The fields that precede all others.
-pub(super) const FACT: Fact = Fact::header(FIELDS);
+pub(super) const HOST_IDENTITY_FACT: Fact = Fact::in_protocol_header(FIELDS);
 
 const FIELDS: &[Field] = &[
     Field::NAME,
@@ -12,9 +12,9 @@ const FIELDS: &[Field] = &[
     Field::new("addresses", "ADDRESSES", "all IP addresses, the advertised one first", Unit::TextList, |host| {
         Value::TextList(host.addresses.iter().map(ToString::to_string).collect())
     })
-    .with_detail_row(Section::System, "Addresses"),
+    .with_detail_row(HostDetailSection::System, "Addresses"),
     Field::new("port", "PORT", "UDP port for gossip", Unit::Count, |host| Value::Number(host.port.into()))
-        .with_detail_row(Section::System, "Gossip port"),
+        .with_detail_row(HostDetailSection::System, "Gossip port"),
     Field::new("state", "STATE", "fresh (up in tables), late, suspect, left or dead", Unit::State, |host| {
         text(host.state.as_str())
     })
@@ -24,9 +24,9 @@ const FIELDS: &[Field] = &[
 ];
 
 /// The fields between the metrics and the labels.
-pub(super) const COLLECTOR_FACT: Fact = Fact::header(COLLECTOR_FIELD);
+pub(super) const MONITOR_ONLY_FACT: Fact = Fact::in_protocol_header(MONITOR_ONLY_FIELDS);
 
-const COLLECTOR_FIELD: &[Field] = &[Field::new(
+const MONITOR_ONLY_FIELDS: &[Field] = &[Field::new(
     "collector",
     "COLLECTOR",
     "whether the host only collects data and is never chosen for work",

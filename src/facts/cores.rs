@@ -1,14 +1,14 @@
 //! The number of usable logical CPUs.
 
 use super::fact::{Encoding, Fact, FactKind};
-use super::fields::{Field, Section, Unit, number};
+use super::fields::{Field, HostDetailSection, Unit, number};
 
-pub(super) const FACT: Fact = Fact {
+pub(super) const CORE_COUNT_FACT: Fact = Fact {
     number: 0,
     kind: FactKind::Metadata,
     fields: &[
         Field::new("cores", "CORES", "usable CPUs, counting hardware threads", Unit::Count, |host| number(host.cores))
-            .with_detail_row(Section::Cpu, "Logical CPUs")
+            .with_detail_row(HostDetailSection::Cpu, "Logical CPUs")
             .may_be_unknown()
             .default_column(),
         Field::new("load_per_core", "LOAD/CORE", "load1 / cores", Unit::JobsPerCore, |host| {

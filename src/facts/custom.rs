@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value};
+use super::fields::{Field, HostDetailSection, Unit, Value};
 use crate::model::HostView;
 
 const VALUES_FACT_NUMBER: u32 = 20;
@@ -32,18 +32,18 @@ const METADATA_BYTES_MAX: usize = 128;
 const NUMBER_BYTES_MAX: usize = 5;
 
 /// In place of a text length, marks a number, whose value is in the report.
-const NUMBER_MARKER: u8 = 0xff;
+const NUMERIC_VALUE_MARKER: u8 = 0xff;
 
 /// In place of a number's length, marks an unknown value.
 const UNKNOWN_VALUE_MARKER: u8 = 0xff;
 
-pub(super) const FACT: Fact = Fact::optional(
+pub(super) const VALUES_FACT: Fact = Fact::optional(
     VALUES_FACT_NUMBER,
     FactKind::Report,
     &[Field::new("facts", "FACTS", "custom values from the programs in facts.d", Unit::Facts, |host| {
         Value::Facts(from_host(host))
     })
-    .with_detail_row(Section::CustomFacts, "Values")],
+    .with_detail_row(HostDetailSection::CustomFacts, "Values")],
     |bytes| read_numbers(bytes).is_some(),
     |_, _| false,
 );
@@ -52,7 +52,7 @@ pub(super) const KEYS_FACT: Fact = Fact::optional(
     KEYS_FACT_NUMBER,
     FactKind::Metadata,
     &[],
-    |bytes| read_names(bytes).is_some(),
+    |bytes| read_keys_and_texts(bytes).is_some(),
     |published, current| published.metadata_facts.get(KEYS_FACT_NUMBER) != current.metadata_facts.get(KEYS_FACT_NUMBER),
 );
 
@@ -61,7 +61,7 @@ pub(super) const ORIGINAL_TEXT_FACT: Fact = Fact::optional(
     ORIGINAL_TEXT_FACT_NUMBER,
     FactKind::Report,
     &[Field::new("facts_text", "FACTS TEXT", "the values of facts as text, exactly as printed", Unit::Facts, |host| {
-        Value::Facts(text_from_host(host))
+        Value::Facts(text_values_from_host(host))
     })],
     |bytes| read_original_text(bytes).is_some(),
     |_, _| false,
@@ -77,7 +77,7 @@ pub(super) const ERROR_FACT: Fact = Fact::optional(
         Unit::Text,
         |host| Value::Text(error_from_host(host).unwrap_or_default()),
     )
-    .with_detail_row(Section::CustomFacts, "Error")],
+    .with_detail_row(HostDetailSection::CustomFacts, "Error")],
     |bytes| read_error(bytes).is_some(),
     |published, current| {
         published.metadata_facts.get(ERROR_FACT_NUMBER) != current.metadata_facts.get(ERROR_FACT_NUMBER)
@@ -174,8 +174,8 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
     for CustomFact { key, value, original_text } in custom.iter().take(CUSTOM_FACTS_MAX) {
         let (len, text, number) = match value {
             Some(CustomValue::Text(text)) => (text.len() as u8, text.as_str(), None),
-            Some(CustomValue::Number(number)) => (NUMBER_MARKER, "", Some(encode_number(*number))),
-            None => (NUMBER_MARKER, "", Some(vec![UNKNOWN_VALUE_MARKER])),
+            Some(CustomValue::Number(number)) => (NUMERIC_VALUE_MARKER, "", Some(encode_number(*number))),
+            None => (NUMERIC_VALUE_MARKER, "", Some(vec![UNKNOWN_VALUE_MARKER])),
         };
         if names.len() + 2 + key.len() + text.len() > METADATA_BYTES_MAX {
             break;
@@ -186,8 +186,8 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
         names.extend(text.bytes());
         if let Some(bytes) = number {
             let received = read_numbers(&bytes).and_then(|mut numbers| numbers.pop()?);
-            let differs = received.is_some_and(|number| number.to_string() != *original_text);
-            original_texts.push(if differs { original_text.as_str() } else { "" });
+            let differs_from_original_text = received.is_some_and(|number| number.to_string() != *original_text);
+            original_texts.push(if differs_from_original_text { original_text.as_str() } else { "" });
             numbers.extend(bytes);
         }
         count += 1;
@@ -247,19 +247,24 @@ fn encode_number(number: f64) -> Vec<u8> {
 /// The custom facts of `host`, with units converted to bytes or seconds.
 #[must_use]
 pub fn from_host(host: &HostView) -> Vec<(String, Option<CustomValue>)> {
-    values(host, |number, original_text| CustomValue::Number(original_text.and_then(parse_quantity).unwrap_or(number)))
+    decode_custom_facts(host, |number, original_text| {
+        CustomValue::Number(original_text.and_then(parse_quantity).unwrap_or(number))
+    })
 }
 
 /// The custom facts of `host`, each as the text that its program printed.
 #[must_use]
-pub fn text_from_host(host: &HostView) -> Vec<(String, Option<CustomValue>)> {
-    values(host, |number, original_text| {
+pub fn text_values_from_host(host: &HostView) -> Vec<(String, Option<CustomValue>)> {
+    decode_custom_facts(host, |number, original_text| {
         CustomValue::Text(original_text.map_or_else(|| number.to_string(), str::to_owned))
     })
 }
 
-fn values(host: &HostView, convert: fn(f64, Option<&str>) -> CustomValue) -> Vec<(String, Option<CustomValue>)> {
-    let names = host.further.get(KEYS_FACT_NUMBER).and_then(read_names).unwrap_or_default();
+fn decode_custom_facts(
+    host: &HostView,
+    convert: fn(f64, Option<&str>) -> CustomValue,
+) -> Vec<(String, Option<CustomValue>)> {
+    let names = host.further.get(KEYS_FACT_NUMBER).and_then(read_keys_and_texts).unwrap_or_default();
     let mut numbers = host.further.get(VALUES_FACT_NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
     let mut original_texts =
         host.further.get(ORIGINAL_TEXT_FACT_NUMBER).and_then(read_original_text).unwrap_or_default().split('\n');
@@ -274,13 +279,13 @@ fn values(host: &HostView, convert: fn(f64, Option<&str>) -> CustomValue) -> Vec
 }
 
 /// Each key, with its value if that is text.
-fn read_names(mut rest: &[u8]) -> Option<Vec<(&str, Option<&str>)>> {
+fn read_keys_and_texts(mut rest: &[u8]) -> Option<Vec<(&str, Option<&str>)>> {
     let mut names = Vec::new();
     while let Some((len, remainder)) = rest.split_first() {
         let (key, remainder) = remainder.split_at_checked(usize::from(*len))?;
         let key = str::from_utf8(key).ok().filter(|key| is_valid_key(key))?;
         let (len, remainder) = remainder.split_first()?;
-        let (text, next) = if *len == NUMBER_MARKER {
+        let (text, next) = if *len == NUMERIC_VALUE_MARKER {
             (None, remainder)
         } else {
             let (text, next) = remainder.split_at_checked(usize::from(*len))?;
@@ -327,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn parses_numbers_with_units_and_text() {
+    fn custom_fact_values_parse_as_quantities_or_text() {
         for (line, expected) in [
             ("licenses=12", 12.0),
             ("temperature = 36.5", 36.5),
@@ -355,7 +360,7 @@ mod tests {
         let mut facts = HostFacts::default();
         add_custom_facts(&custom, &mut facts);
         assert_eq!(
-            read_names(facts.metadata_facts.get(KEYS_FACT_NUMBER).unwrap()).unwrap(),
+            read_keys_and_texts(facts.metadata_facts.get(KEYS_FACT_NUMBER).unwrap()).unwrap(),
             [("licenses", None), ("where", Some("B12")), ("exact", None), ("gone", None)]
         );
         assert_eq!(

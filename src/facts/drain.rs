@@ -5,7 +5,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value, number, text};
+use super::fields::{Field, HostDetailSection, Unit, Value, number, text};
 use crate::model::{HostView, OptionalFacts, is_unprintable};
 
 /// The name of the only text field that may be non-ASCII.
@@ -29,7 +29,7 @@ const REASON_BYTES_MAX: usize = 128;
 /// Longer user names are truncated.
 pub const AUTHOR_LEN_MAX: usize = 16;
 
-pub(super) const FACT: Fact = Fact::optional(
+pub(super) const DRAIN_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Metadata,
     &[
@@ -39,15 +39,15 @@ pub(super) const FACT: Fact = Fact::optional(
         Field::new(DRAIN_REASON_FIELD, "REASON", "why the host was drained", Unit::Text, |host| {
             text(from_host(host).map(|drain| drain.reason).unwrap_or_default())
         })
-        .with_detail_row(Section::Drain, "Reason"),
+        .with_detail_row(HostDetailSection::Drain, "Reason"),
         Field::new("drained_by", "USER", "user, file or check that drained the host", Unit::Text, |host| {
             text(from_host(host).map(|drain| drain.author).unwrap_or_default())
         })
-        .with_detail_row(Section::Drain, "Drained by"),
+        .with_detail_row(HostDetailSection::Drain, "Drained by"),
         Field::new("drained_seconds", "SINCE", "time since the host was drained", Unit::Seconds, |host| {
             number(from_host(host).and_then(|drain| drain.elapsed_seconds(host)))
         })
-        .with_detail_row(Section::Drain, "Drained for")
+        .with_detail_row(HostDetailSection::Drain, "Drained for")
         .may_be_unknown(),
     ],
     |bytes| read(bytes).is_some(),
@@ -62,7 +62,7 @@ pub(super) const DETAILS_FACT: Fact = Fact::optional(
     &[Field::new(DRAINED_UNTIL_FIELD, "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
         number(from_host(host).and_then(|drain| drain.until))
     })
-    .with_detail_row(Section::Drain, "Until")
+    .with_detail_row(HostDetailSection::Drain, "Until")
     .may_be_unknown()],
     |bytes| read_details(bytes).is_some(),
     |published, current| {
@@ -135,7 +135,7 @@ impl Drain {
         ]
         .concat();
         facts.metadata_facts.put(FACT_NUMBER, &bytes);
-        facts.refuses_work = true;
+        facts.refuses_new_jobs = true;
 
         let original = if self.reason.is_ascii() { "" } else { &self.reason };
         let (before_boot, until) =
@@ -221,7 +221,7 @@ mod tests {
         assert_eq!((drain.reason.as_str(), drain.start_seconds_after_boot), ("new [31mdisk on Monday", 3_600));
         let mut facts = HostFacts::default();
         drain.add_to_facts(&mut facts);
-        assert!(facts.refuses_work);
+        assert!(facts.refuses_new_jobs);
         assert_eq!(read(facts.metadata_facts.get(FACT_NUMBER).unwrap()), Some(drain));
         let long = Drain::new(&"a".repeat(99), &"b".repeat(99), 0, None);
         assert_eq!((long.author.len(), long.reason.len()), (AUTHOR_LEN_MAX, REASON_CHARS_MAX));

@@ -59,7 +59,7 @@ impl Fact {
     }
 
     /// Defines a fact that the protocol itself carries.
-    pub(super) const fn header(fields: &'static [Field]) -> Self {
+    pub(super) const fn in_protocol_header(fields: &'static [Field]) -> Self {
         Self { number: 0, kind: FactKind::Header, fields, encoding: Encoding::None, is_urgent_change: |_, _| false }
     }
 }

@@ -22,11 +22,11 @@ pub struct Field {
     /// Whether it is a default column. The default columns fit an 80-column terminal.
     pub is_default_column: bool,
     /// Whether it is a default column if any host has a value for it.
-    pub is_conditional_column: bool,
+    pub is_default_column_if_known: bool,
     /// A short alias.
     alias: Option<&'static str>,
     /// The section and label of its row in `peermon show`, if it has one.
-    pub detail_row: Option<(Section, &'static str)>,
+    pub detail_row: Option<(HostDetailSection, &'static str)>,
     get: for<'a> fn(&'a HostView) -> Value<'a>,
 }
 
@@ -72,7 +72,7 @@ impl Unit {
 
     /// The number of stored units per displayed unit. For example, load is stored in hundredths.
     #[must_use]
-    pub fn scale(self) -> u32 {
+    pub fn stored_per_displayed_unit(self) -> u32 {
         match self {
             Self::Jobs | Self::Age => 100,
             Self::JobsPerCore => 10_000,
@@ -179,7 +179,7 @@ impl Field {
             unit,
             may_be_unknown: false,
             is_default_column: false,
-            is_conditional_column: false,
+            is_default_column_if_known: false,
             alias: None,
             detail_row: None,
             get,
@@ -194,12 +194,12 @@ impl Field {
         Self { alias: Some(name), ..self }
     }
 
-    pub(super) const fn with_detail_row(self, section: Section, label: &'static str) -> Self {
+    pub(super) const fn with_detail_row(self, section: HostDetailSection, label: &'static str) -> Self {
         Self { detail_row: Some((section, label)), ..self }
     }
 
-    pub(super) const fn conditional_column(self) -> Self {
-        Self { is_conditional_column: true, ..self }
+    pub(super) const fn default_column_if_known(self) -> Self {
+        Self { is_default_column_if_known: true, ..self }
     }
 
     pub(super) const fn may_be_unknown(self) -> Self {
@@ -221,7 +221,7 @@ impl Field {
 
 /// A section of `peermon show`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Section {
+pub enum HostDetailSection {
     Drain,
     Cpu,
     Memory,
@@ -234,7 +234,7 @@ pub enum Section {
 
 /// The list that `--fields help` prints.
 #[must_use]
-pub fn help() -> String {
+pub fn field_list_help() -> String {
     FIELDS.iter().map(|field| format!("{field:24}{}\n", field.description)).collect()
 }
 

@@ -3,12 +3,12 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value};
+use super::fields::{Field, HostDetailSection, Unit, Value};
 use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 21;
 
-pub(super) const FACT: Fact = Fact::optional(
+pub(super) const HOST_FLAGS_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Metadata,
     FIELDS,
@@ -20,7 +20,7 @@ const FIELDS: &[Field] = &[
     Field::new("reboot_required", "REBOOT", "whether the host needs a reboot", Unit::Flag, |host| {
         flag(HostFlags::from_host(host).needs_reboot)
     })
-    .with_detail_row(Section::Health, "Reboot required")
+    .with_detail_row(HostDetailSection::Health, "Reboot required")
     .may_be_unknown(),
     Field::new(
         "throttled",
@@ -29,7 +29,7 @@ const FIELDS: &[Field] = &[
         Unit::Flag,
         |host| flag(HostFlags::from_host(host).is_throttled),
     )
-    .with_detail_row(Section::Health, "CPU throttled")
+    .with_detail_row(HostDetailSection::Health, "CPU throttled")
     .may_be_unknown(),
 ];
 

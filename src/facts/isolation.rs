@@ -7,18 +7,19 @@ use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
 use crate::model::HostView;
 
-const NUMBER: u32 = 44;
+const FACT_NUMBER: u32 = 44;
 
 /// Gossip broadcasts a change itself, without the rate limit on urgent facts.
-pub(super) const FACT: Fact = Fact::optional(NUMBER, FactKind::Report, &[], <[u8]>::is_empty, |_, _| false);
+pub(super) const ISOLATED_HOST_FACT: Fact =
+    Fact::optional(FACT_NUMBER, FactKind::Report, &[], <[u8]>::is_empty, |_, _| false);
 
 /// Adds the mark to this host's facts.
 pub fn mark_isolated(facts: &mut HostFacts) {
-    facts.report_facts.put(NUMBER, &[]);
+    facts.report_facts.put(FACT_NUMBER, &[]);
 }
 
 /// Whether `host` reports that it hears no peer.
 #[must_use]
 pub fn is_isolated(host: &HostView) -> bool {
-    host.further.get(NUMBER).is_some()
+    host.further.get(FACT_NUMBER).is_some()
 }

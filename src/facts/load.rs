@@ -2,31 +2,31 @@
 
 use super::body::HostFacts;
 use super::fact::{Encoding, Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value, number};
+use super::fields::{Field, HostDetailSection, Unit, Value, number};
 use super::recent_load;
 
 /// A change is urgent if the load moved by at least 1.0 and by a quarter of the cores.
 const URGENT_LOAD_CHANGE_HUNDREDTHS: u32 = 100;
 const URGENT_CHANGE_PERCENT_OF_CORES: u32 = 25;
 
-pub(super) const FACT: Fact = Fact {
+pub(super) const LOAD_FACT: Fact = Fact {
     number: 0,
     kind: FactKind::Report,
     fields: &[
         Field::new("load1", "LOAD", "1-minute load average", Unit::Jobs, |host| number(host.load1_hundredths))
-            .with_detail_row(Section::Cpu, "Load (1 min)")
+            .with_detail_row(HostDetailSection::Cpu, "Load (1 min)")
             .may_be_unknown()
             .with_alias("load")
             .default_column(),
         Field::new("pending", "PENDING", "recently placed jobs that the load does not show yet", Unit::Jobs, |host| {
             Value::Number(host.pending_hundredths.into())
         })
-        .with_detail_row(Section::Cpu, "Pending jobs")
+        .with_detail_row(HostDetailSection::Cpu, "Pending jobs")
         .default_column(),
     ],
     encoding: Encoding::Item {
-        write: |out, facts| out.optional(facts.load.load1_hundredths),
-        read: |body, facts| body.optional().map(|load| facts.load.load1_hundredths = load),
+        write: |out, facts| out.optional_uint(facts.load.load1_hundredths),
+        read: |body, facts| body.optional_uint().map(|load| facts.load.load1_hundredths = load),
     },
     is_urgent_change,
 };

@@ -1,12 +1,12 @@
 //! Available memory as the kernel reports it, in MiB.
 
 use super::fact::{Encoding, Fact, FactKind};
-use super::fields::{Field, Section, Unit, mib_to_bytes, number};
+use super::fields::{Field, HostDetailSection, Unit, mib_to_bytes, number};
 
 /// The name of the field.
 pub const FIELD_NAME: &str = "memory_available_bytes";
 
-pub(super) const FACT: Fact = Fact {
+pub(super) const MEMORY_AVAILABLE_FACT: Fact = Fact {
     number: 1,
     kind: FactKind::Report,
     fields: &[Field::new(
@@ -16,13 +16,13 @@ pub(super) const FACT: Fact = Fact {
         Unit::Bytes,
         |host| number(host.memory_available_mib.map(mib_to_bytes)),
     )
-    .with_detail_row(Section::Memory, "Available")
+    .with_detail_row(HostDetailSection::Memory, "Available")
     .may_be_unknown()
     .with_alias("mem")
     .default_column()],
     encoding: Encoding::Item {
-        write: |out, facts| out.optional(facts.load.memory_available_mib),
-        read: |body, facts| body.optional().map(|mib| facts.load.memory_available_mib = mib),
+        write: |out, facts| out.optional_uint(facts.load.memory_available_mib),
+        read: |body, facts| body.optional_uint().map(|mib| facts.load.memory_available_mib = mib),
     },
     // It changes constantly, so a change is never urgent.
     is_urgent_change: |_, _| false,

@@ -37,17 +37,17 @@ mod varint;
 mod view;
 
 pub use body::{HostFacts, Load};
-pub use checks::{HealthCheckLevel, HealthCheckResult, may_drain};
+pub use checks::{HealthCheckLevel, HealthCheckResult, may_drain_local_host};
 pub use custom::{
     CustomFact, CustomFactError, CustomValue, add_custom_error, add_custom_facts, error_from_host as custom_error_of,
-    from_host as custom_facts_of, parse_quantity, text_from_host as custom_text_of,
+    from_host as custom_facts_of, parse_quantity, text_values_from_host as custom_text_of,
 };
 pub use drain::{
     AUTHOR_LEN_MAX, DRAIN_REASON_FIELD, DRAINED_UNTIL_FIELD, Drain, REASON_CHARS_MAX, clean_reason,
     from_host as drain_of,
 };
 pub use fact::{FIRST_OPTIONAL_FACT_NUMBER, Fact, FactKind};
-pub use fields::{FIELDS, Field, Section, Unit, UnknownField, Value, help};
+pub use fields::{FIELDS, Field, HostDetailSection, Unit, UnknownField, Value, field_list_help};
 pub use flags::HostFlags;
 pub use gpus::{
     DriverFault, GPUS_MAX, Gpu, GpuPublisher, GpuRequest, GpuRequestError, GpuReservation, GpuState, GpuUnusableReason,
@@ -66,41 +66,41 @@ pub use view::{host_view_from_row, unreadable_fact_count};
 
 /// All facts, in the order of their fields in JSON and CSV. Facts of one kind are sorted by number.
 pub const FACTS: &[Fact] = &[
-    contact::FACT,
-    load::FACT,
-    cores::FACT,
-    memory_available::FACT,
-    memory_total::FACT,
-    uptime::FACT,
-    contact::COLLECTOR_FACT,
-    labels::FACT,
-    software::FACT,
-    recent_load::FACT,
-    pressure::FACT,
-    users::FACT,
+    contact::HOST_IDENTITY_FACT,
+    load::LOAD_FACT,
+    cores::CORE_COUNT_FACT,
+    memory_available::MEMORY_AVAILABLE_FACT,
+    memory_total::MEMORY_TOTAL_FACT,
+    uptime::UPTIME_FACT,
+    contact::MONITOR_ONLY_FACT,
+    labels::LABELS_FACT,
+    software::SOFTWARE_VERSION_FACT,
+    recent_load::RECENT_LOAD_FACT,
+    pressure::PRESSURE_FACT,
+    users::USER_PRESENCE_FACT,
     gpus::USAGE_FACT,
-    custom::FACT,
-    flags::FACT,
-    space::FACT,
-    gpus::SHORT_MODELS_FACT,
+    custom::VALUES_FACT,
+    flags::HOST_FLAGS_FACT,
+    space::DISK_SPACE_FACT,
+    gpus::SHORT_MODEL_NAMES_FACT,
     users::USER_NAMES_FACT,
     custom::KEYS_FACT,
-    drain::FACT,
-    placements::FACT,
-    checks::FACT,
+    drain::DRAIN_FACT,
+    placements::PLACED_JOBS_FACT,
+    checks::WORST_RESULT_FACT,
     gpus::STATUS_FACT,
     gpus::LAYOUT_FACT,
-    gpus::EXACT_MODELS_FACT,
+    gpus::FULL_MODEL_NAMES_FACT,
     gpus::TEMPERATURES_FACT,
     gpus::DURATIONS_FACT,
     gpus::USERS_FACT,
-    gpus::DRIVER_MEMORY,
-    physical_cores::FACT,
+    gpus::DRIVER_MEMORY_FACT,
+    physical_cores::PHYSICAL_CORES_FACT,
     drain::DETAILS_FACT,
     custom::ORIGINAL_TEXT_FACT,
     custom::ERROR_FACT,
-    isolation::FACT,
-    checks::OTHERS,
+    isolation::ISOLATED_HOST_FACT,
+    checks::EXTRA_RESULTS_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::FACT,
 ];
@@ -116,16 +116,16 @@ pub enum FactSource {
 
 /// How the fact is transmitted, or `None` if `source` may not submit such a fact.
 #[must_use]
-pub fn submitted_fact_kind(source: FactSource, number: u32) -> Option<FactKind> {
+pub fn fact_kind_if_source_allowed(source: FactSource, number: u32) -> Option<FactKind> {
     let allowed: &[Fact] = match source {
         FactSource::Sensor => gpus::SENSOR_FACTS,
         FactSource::Programs => &[
-            custom::FACT,
+            custom::VALUES_FACT,
             custom::KEYS_FACT,
             custom::ORIGINAL_TEXT_FACT,
             custom::ERROR_FACT,
-            checks::FACT,
-            checks::OTHERS,
+            checks::WORST_RESULT_FACT,
+            checks::EXTRA_RESULTS_FACT,
         ],
     };
     allowed.iter().find(|fact| fact.number == number).map(|fact| fact.kind)

@@ -2,13 +2,13 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, number};
+use super::fields::{Field, HostDetailSection, Unit, number};
 use super::varint;
 use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 40;
 
-pub(super) const FACT: Fact = Fact::optional(
+pub(super) const PHYSICAL_CORES_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Metadata,
     &[Field::new(
@@ -18,7 +18,7 @@ pub(super) const FACT: Fact = Fact::optional(
         Unit::Count,
         |host| number(from_host(host)),
     )
-    .with_detail_row(Section::Cpu, "Physical cores")
+    .with_detail_row(HostDetailSection::Cpu, "Physical cores")
     .may_be_unknown()],
     |bytes| varint::read(bytes).is_some_and(|cores| cores > 0),
     |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),

@@ -17,7 +17,7 @@ pub const PLACED_JOBS_MAX: u32 = 16;
 /// An entry holds an id, a job count and an age in seconds.
 const ENTRY_LEN: usize = 8;
 
-pub(super) const FACT: Fact =
+pub(super) const PLACED_JOBS_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len().is_multiple_of(ENTRY_LEN), |_, _| false);
 
 /// Jobs that were sent to one host.
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keeps_latest_placements_and_caps_jobs_at_16() {
+    fn report_keeps_newest_job_placements_up_to_16_jobs() {
         let placement = |host: u8| PlacedJobs { target: NodeId::from_bytes([host; 6]), jobs: 5, age_seconds: host };
         let mut facts = HostFacts::default();
         PlacedJobs::add_to_facts(&[], &mut facts);

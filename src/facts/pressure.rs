@@ -5,7 +5,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, number};
+use super::fields::{Field, HostDetailSection, Unit, number};
 use super::flags::HostFlags;
 use crate::model::HostView;
 
@@ -14,7 +14,7 @@ const FACT_NUMBER: u32 = 17;
 /// Lower values are reported as 0.
 const NEGLIGIBLE_PERCENT: u8 = 5;
 
-pub(super) const FACT: Fact =
+pub(super) const PRESSURE_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
 
 const FIELDS: &[Field] = &[
@@ -25,7 +25,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::from_host(host).map(|pressure| pressure.cpu)),
     )
-    .with_detail_row(Section::Cpu, "Pressure")
+    .with_detail_row(HostDetailSection::Cpu, "Pressure")
     .may_be_unknown(),
     Field::new(
         "pressure_memory_percent",
@@ -34,7 +34,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::from_host(host).map(|pressure| pressure.memory)),
     )
-    .with_detail_row(Section::Memory, "Pressure")
+    .with_detail_row(HostDetailSection::Memory, "Pressure")
     .may_be_unknown(),
     Field::new(
         "pressure_io_percent",
@@ -43,7 +43,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::from_host(host).map(|pressure| pressure.io)),
     )
-    .with_detail_row(Section::Disks, "I/O pressure")
+    .with_detail_row(HostDetailSection::Disks, "I/O pressure")
     .may_be_unknown(),
 ];
 

@@ -78,9 +78,10 @@ impl Problem {
 
     /// That check repeats the GPU facts half a minute later. A program in `checks.d` may have the same name.
     fn is_built_in_gpu_check(&self) -> bool {
-        let is_card = self.message.starts_with("GPU") && self.message.ends_with(GpuUnusableReason::Failed.as_str());
+        let is_gpu_failure_message =
+            self.message.starts_with("GPU") && self.message.ends_with(GpuUnusableReason::Failed.as_str());
         let driver_faults = [DriverFault::Stuck, DriverFault::NeedsReboot].map(DriverFault::as_str);
-        self.name == "gpu" && (is_card || driver_faults.contains(&self.message.as_str()))
+        self.name == "gpu" && (is_gpu_failure_message || driver_faults.contains(&self.message.as_str()))
     }
 }
 
@@ -98,13 +99,13 @@ fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
 }
 
 fn failed_gpus(host: &HostView) -> Vec<Problem> {
-    let Gpus { trouble, list, .. } = Gpus::from_host_with_all_slots(host).unwrap_or_default();
+    let Gpus { trouble, list, .. } = Gpus::from_host_including_unusable(host).unwrap_or_default();
     let driver = trouble.map(|fault| ("gpu".to_owned(), format!("driver {}", fault.as_str())));
     let failed = list.iter().filter(|gpu| gpu.unusable == Some(GpuUnusableReason::Failed));
-    let cards = failed.map(|gpu| (format!("gpu.{}", gpu.index), format!("{} failed", gpu.model)));
+    let failed_gpu_messages = failed.map(|gpu| (format!("gpu.{}", gpu.index), format!("{} failed", gpu.model)));
     driver
         .into_iter()
-        .chain(cards)
+        .chain(failed_gpu_messages)
         .map(|(name, message)| Problem { name, severity: Severity::Failing, message })
         .collect()
 }

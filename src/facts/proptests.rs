@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::fact::Encoding;
 use super::*;
-use crate::model::cbor::hex;
+use crate::model::cbor::decode_hex;
 use crate::model::{Body, Label, OptionalFacts};
 
 fn optional_facts(facts: &std::collections::BTreeMap<u32, Vec<u8>>) -> OptionalFacts {
@@ -43,7 +43,7 @@ fn fact_numbers_are_unique_and_sorted() {
 #[test]
 fn undecodable_facts_are_skipped_and_counted() {
     let decode_report = |text: &str| {
-        let (facts, unreadable) = HostFacts::decode(Some(&Body(hex(text).into())), &Body::default());
+        let (facts, unreadable) = HostFacts::decode(Some(&Body(decode_hex(text).into())), &Body::default());
         let numbers: Vec<u32> = facts.report_facts.iter().map(|(number, _)| number).collect();
         (facts.load.load1_hundredths, facts.load.memory_available_mib, numbers, unreadable)
     };
@@ -58,7 +58,7 @@ fn undecodable_facts_are_skipped_and_counted() {
 }
 
 #[test]
-fn invalid_version_or_labels_are_rejected() {
+fn invalid_software_version_or_labels_are_not_decoded() {
     let label = |number: u32| format!("{number}=").parse::<Label>().unwrap();
     let bad = [
         HostFacts { software: "2\x1b[31m".into(), ..HostFacts::default() },
@@ -77,7 +77,7 @@ fn uptime_above_32_bits_is_dropped() {
     let (max, too_large) = (u64::from(u32::MAX), u64::from(u32::MAX) + 1);
     assert_eq!(metadata_round_trip(&uptime(max)), (uptime(max), 0));
     assert_eq!(metadata_round_trip(&uptime(too_large)), (uptime(too_large).without_uptime(), 0));
-    let forged = Body(hex("f6 f6 1b 0000000100000000 80 60").into());
+    let forged = Body(decode_hex("f6 f6 1b 0000000100000000 80 60").into());
     assert_eq!(HostFacts::decode(None, &forged), (HostFacts::default(), 1));
 }
 
@@ -88,7 +88,7 @@ impl HostFacts {
 }
 
 #[test]
-fn sample_is_marked_for_urgent_or_metadata_changes() {
+fn sample_flags_large_load_changes_and_metadata_changes() {
     let facts = |load, cores| HostFacts {
         load: Load { load1_hundredths: load, ..Load::default() },
         cores: Some(cores),
@@ -106,7 +106,7 @@ fn sample_is_marked_for_urgent_or_metadata_changes() {
     assert_eq!(change_flags(&facts(Some(0), 4), &facts(Some(0), 8)), (false, true));
     let later = HostFacts { uptime_seconds: Some(9), ..facts(Some(0), 4) };
     assert_eq!(change_flags(&facts(Some(0), 4), &later), (false, false), "peers extrapolate the uptime");
-    let busy = HostFacts { refuses_work: true, ..facts(Some(0), 4) };
+    let busy = HostFacts { refuses_new_jobs: true, ..facts(Some(0), 4) };
     assert_eq!(change_flags(&facts(Some(0), 4), &busy), (true, false));
 }
 
@@ -134,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn decoding_arbitrary_bodies_never_panics(report in vec(any::<u8>(), 0..60), metadata in vec(any::<u8>(), 0..60)) {
+    fn decoding_random_bytes_as_host_facts_never_panics(report in vec(any::<u8>(), 0..60), metadata in vec(any::<u8>(), 0..60)) {
         let (report, metadata) = (Body(report.into()), Body(metadata.into()));
         let (decoded, _) = HostFacts::decode(Some(&report), &metadata);
         let redecoded = HostFacts::decode(Some(&decoded.encode_report()), &decoded.encode_metadata());

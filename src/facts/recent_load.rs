@@ -5,21 +5,21 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, number};
+use super::fields::{Field, HostDetailSection, Unit, number};
 use super::load::is_significant_change;
 use super::varint;
 use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 16;
 
-pub(super) const FACT: Fact =
+pub(super) const RECENT_LOAD_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| varint::read(bytes).is_some(), is_urgent_change);
 
 const FIELDS: &[Field] =
     &[Field::new("recent_load", "RECENT", "runnable tasks, averaged over the last 10 s", Unit::Jobs, |host| {
         number(from_host(host))
     })
-    .with_detail_row(Section::Cpu, "Load (10 s)")
+    .with_detail_row(HostDetailSection::Cpu, "Load (10 s)")
     .may_be_unknown()];
 
 /// The value that `host` reports.
@@ -30,7 +30,7 @@ pub fn from_host(host: &HostView) -> Option<u32> {
 
 /// Explains a load average that running tasks do not account for. Linux also counts tasks in uninterruptible sleep.
 #[must_use]
-pub fn explanation(host: &HostView) -> Option<&'static str> {
+pub fn high_load_explanation(host: &HostView) -> Option<&'static str> {
     let (load, running) = (host.load1_hundredths?, from_host(host)?);
     (running <= load / 4 && is_significant_change(load, running, host.cores))
         .then_some("few tasks are running: the load comes from blocked tasks (state D) or from jobs that just ended")

@@ -3,7 +3,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value, number};
+use super::fields::{Field, HostDetailSection, Unit, Value, number};
 use super::varint::amount;
 use crate::model::HostView;
 
@@ -17,25 +17,25 @@ pub const DIRS_MAX: usize = 4;
 /// Maximum length of a directory's name.
 pub const DIR_NAME_LEN_MAX: usize = 12;
 
-pub(super) const FACT: Fact =
+pub(super) const DISK_SPACE_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Metadata, FIELDS, |bytes| read(bytes).is_some(), is_urgent_change);
 
 const FIELDS: &[Field] = &[
     Field::new("swap_used_bytes", "SWAPPED", "swap space in use, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(from_host(host).and_then(|space| space.swap_used))
     })
-    .with_detail_row(Section::Memory, "Swap used")
+    .with_detail_row(HostDetailSection::Memory, "Swap used")
     .may_be_unknown(),
     Field::new("tmp_free_bytes", "TMP", "free space in /tmp, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(from_host(host).and_then(|space| space.free.first().and_then(|(_, free)| *free)))
     })
-    .with_detail_row(Section::Disks, "Free in /tmp")
+    .with_detail_row(HostDetailSection::Disks, "Free in /tmp")
     .may_be_unknown(),
     Field::new("free", "DISK FREE", "free space in the directories configured as sense.paths", Unit::Amounts, |host| {
         let dirs = from_host(host).map(|space| space.free).unwrap_or_default();
         Value::Amounts(dirs.into_iter().skip(1).map(|(name, free)| (name.to_owned(), free)).collect())
     })
-    .with_detail_row(Section::Disks, "Free space"),
+    .with_detail_row(HostDetailSection::Disks, "Free space"),
 ];
 
 /// Sizes in bytes.
@@ -101,12 +101,12 @@ fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
         return published != current;
     };
     let names = |space: &DiskSpace<'_>| space.free.iter().map(|(name, _)| (*name).to_owned()).collect::<Vec<_>>();
-    let codes = |space: &DiskSpace<'_>| -> Vec<u8> {
+    let encoded_sizes = |space: &DiskSpace<'_>| -> Vec<u8> {
         std::iter::once(space.swap_used).chain(space.free.iter().map(|(_, free)| *free)).map(amount::write).collect()
     };
     names(&published) != names(&current)
-        || codes(&published)
+        || encoded_sizes(&published)
             .into_iter()
-            .zip(codes(&current))
+            .zip(encoded_sizes(&current))
             .any(|(published, current)| amount::is_significant_change(published, current))
 }

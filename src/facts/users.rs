@@ -3,7 +3,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value, number};
+use super::fields::{Field, HostDetailSection, Unit, Value, number};
 use super::flags::HostFlags;
 use crate::model::HostView;
 
@@ -18,20 +18,20 @@ const AVOID_HOST_BIT: u8 = 0x40;
 const NAMES_MAX: usize = 8;
 const NAMES_BYTES_MAX: usize = 64;
 
-pub(super) const FACT: Fact = Fact::optional(
+pub(super) const USER_PRESENCE_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Report,
     &[
         Field::new("users", "USERS", "number of logged-in users", Unit::Count, |host| {
             number(UserPresence::from_host(host).map(|presence| presence.users))
         })
-        .with_detail_row(Section::Users, "Logged in")
+        .with_detail_row(HostDetailSection::Users, "Logged in")
         .may_be_unknown()
-        .conditional_column(),
+        .default_column_if_known(),
         Field::new("console", "CONSOLE", "whether a user is at the console", Unit::Flag, |host| {
             UserPresence::from_host(host).map_or(Value::Unknown, |presence| Value::Flag(presence.console))
         })
-        .with_detail_row(Section::Users, "Console in use")
+        .with_detail_row(HostDetailSection::Users, "Console in use")
         .may_be_unknown(),
     ],
     |bytes| matches!(bytes, [byte] if *byte != 0),
@@ -48,7 +48,7 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
     &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::TextList, |host| {
         Value::TextList(UserPresence::names(host))
     })
-    .with_detail_row(Section::Users, "Names")],
+    .with_detail_row(HostDetailSection::Users, "Names")],
     |bytes| read_names(bytes).is_some(),
     |published, current| {
         published.metadata_facts.get(NAMES_FACT_NUMBER) != current.metadata_facts.get(NAMES_FACT_NUMBER)
@@ -140,10 +140,15 @@ impl UserPresence {
     }
 
     /// Applies the privacy settings: `share_presence` publishes user presence, and `share_names` also the names.
-    pub fn apply_settings(facts: &mut HostFacts, share_presence: bool, share_names: bool, policy: ConsolePolicy) {
+    pub fn apply_privacy_settings(
+        facts: &mut HostFacts,
+        share_presence: bool,
+        share_names: bool,
+        policy: ConsolePolicy,
+    ) {
         let byte = facts.report_facts.get(FACT_NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0);
         if policy == ConsolePolicy::Exclude && byte & CONSOLE_IN_USE_BIT != 0 {
-            facts.refuses_work = true;
+            facts.refuses_new_jobs = true;
         }
         if policy != ConsolePolicy::Avoid && byte & AVOID_HOST_BIT != 0 {
             facts.report_facts.put(FACT_NUMBER, &[byte & !AVOID_HOST_BIT]);
@@ -167,7 +172,7 @@ mod tests {
         UserPresence { users: 2, console: true, should_avoid_host: true }
             .add_to_facts(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
         HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(&mut facts);
-        UserPresence::apply_settings(&mut facts, share_presence, share_names, policy);
+        UserPresence::apply_privacy_settings(&mut facts, share_presence, share_names, policy);
         facts
     }
 
@@ -178,7 +183,7 @@ mod tests {
             (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(NAMES_FACT_NUMBER)),
             (Some(&[CONSOLE_IN_USE_BIT | AVOID_HOST_BIT | 2][..]), None)
         );
-        assert!(!facts.refuses_work);
+        assert!(!facts.refuses_new_jobs);
         let facts = published_facts(true, true, ConsolePolicy::Ignore);
         assert_eq!(facts.report_facts.get(FACT_NUMBER), Some(&[CONSOLE_IN_USE_BIT | 2][..]));
         assert_eq!(
@@ -187,7 +192,7 @@ mod tests {
             "names with control characters are dropped"
         );
         let facts = published_facts(false, true, ConsolePolicy::Exclude);
-        assert!(facts.refuses_work, "excluded even though presence is not shared");
+        assert!(facts.refuses_new_jobs, "excluded even though presence is not shared");
         assert_eq!((facts.report_facts.iter().len(), facts.metadata_facts.iter().len()), (0, 0));
     }
 }

@@ -27,15 +27,15 @@ pub(super) mod amount {
 
     pub fn write(bytes: Option<u64>) -> u8 {
         bytes.map_or(UNKNOWN_SIZE_CODE, |bytes| {
-            (0..=SIZE_CODE_MAX).rev().find(|code| value(*code) <= bytes).unwrap_or(0)
+            (0..=SIZE_CODE_MAX).rev().find(|code| size_code_to_bytes(*code) <= bytes).unwrap_or(0)
         })
     }
 
     pub fn read(code: u8) -> Option<u64> {
-        (code != UNKNOWN_SIZE_CODE).then(|| value(code.min(SIZE_CODE_MAX)))
+        (code != UNKNOWN_SIZE_CODE).then(|| size_code_to_bytes(code.min(SIZE_CODE_MAX)))
     }
 
-    fn value(code: u8) -> u64 {
+    fn size_code_to_bytes(code: u8) -> u64 {
         let Some(code) = code.checked_sub(1) else { return 0 };
         SIZE_STEP_BYTES[usize::from(code % 4)] << (code / 4)
     }

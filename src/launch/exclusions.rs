@@ -11,30 +11,30 @@ use crate::os::clock;
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Default)]
-pub(super) struct Exclusions(BTreeMap<NodeId, Exclusion>);
+pub(super) struct ExcludedHosts(BTreeMap<NodeId, Exclusion>);
 
 #[derive(Debug)]
 pub(super) struct Exclusion {
     pub failure: Failure,
     /// The delay and the time of the next attempt. `None` excludes the host for good.
-    retry: Option<(Duration, Timestamp)>,
+    retry_delay_and_time: Option<(Duration, Timestamp)>,
 }
 
 impl Exclusion {
     pub fn is_temporary(&self) -> bool {
-        self.retry.is_some()
+        self.retry_delay_and_time.is_some()
     }
 }
 
-impl Exclusions {
+impl ExcludedHosts {
     pub fn exclude(&mut self, host: NodeId, failure: Failure) {
-        self.0.insert(host, Exclusion { failure, retry: None });
+        self.0.insert(host, Exclusion { failure, retry_delay_and_time: None });
     }
 
     pub fn exclude_temporarily(&mut self, host: NodeId, failure: Failure) {
-        let previous = self.0.get(&host).and_then(|exclusion| exclusion.retry);
+        let previous = self.0.get(&host).and_then(|exclusion| exclusion.retry_delay_and_time);
         let delay = previous.map_or(Duration::from_secs(1), |(delay, _)| (delay * 2).min(RETRY_DELAY_MAX));
-        self.0.insert(host, Exclusion { failure, retry: Some((delay, clock::now().after(delay))) });
+        self.0.insert(host, Exclusion { failure, retry_delay_and_time: Some((delay, clock::now().after(delay))) });
     }
 
     pub fn has_failed(&self, host: NodeId) -> bool {
@@ -43,10 +43,16 @@ impl Exclusions {
 
     /// Removes the hosts that are excluded at present. If that leaves fewer than `count`, fails with the exclusion to report:
     /// a temporary one if waiting can help.
-    pub fn filter<T>(&self, hosts: &mut Vec<T>, id: impl Fn(&T) -> NodeId, count: usize) -> Result<(), &Exclusion> {
+    pub fn remove_excluded_hosts<T>(
+        &self,
+        hosts: &mut Vec<T>,
+        id: impl Fn(&T) -> NodeId,
+        count: usize,
+    ) -> Result<(), &Exclusion> {
         let (now, mut removed) = (clock::now(), Vec::new());
         hosts.retain(|host| {
-            let exclusion = self.0.get(&id(host)).filter(|exclusion| exclusion.retry.is_none_or(|(_, at)| now < at));
+            let exclusion =
+                self.0.get(&id(host)).filter(|exclusion| exclusion.retry_delay_and_time.is_none_or(|(_, at)| now < at));
             removed.extend(exclusion);
             exclusion.is_none()
         });
@@ -62,17 +68,17 @@ mod tests {
     use crate::cli::exit::Exit;
 
     #[test]
-    fn waits_only_if_enough_hosts_can_recover() {
-        let mut exclusions = Exclusions::default();
+    fn failure_is_temporary_only_if_enough_hosts_can_recover() {
+        let mut exclusions = ExcludedHosts::default();
         exclusions.exclude(NodeId::from_u64(1), Failure::new(Exit::Network, "denied", ""));
         exclusions.exclude_temporarily(NodeId::from_u64(2), Failure::new(Exit::Network, "down", ""));
         exclusions.0.entry(NodeId::from_u64(2)).and_modify(|exclusion| {
-            exclusion.retry = Some((RETRY_DELAY_MAX, clock::now().after(Duration::from_secs(3600))));
+            exclusion.retry_delay_and_time = Some((RETRY_DELAY_MAX, clock::now().after(Duration::from_secs(3600))));
         });
-        let filter = |count| {
-            let result = exclusions.filter(&mut vec![1, 2, 3], |host| NodeId::from_u64(*host), count);
+        let remove_excluded_hosts = |count| {
+            let result = exclusions.remove_excluded_hosts(&mut vec![1, 2, 3], |host| NodeId::from_u64(*host), count);
             result.map_err(|exclusion| exclusion.failure.message.as_str())
         };
-        assert_eq!([1, 2, 3].map(filter), [Ok(()), Err("down"), Err("denied")]);
+        assert_eq!([1, 2, 3].map(remove_excluded_hosts), [Ok(()), Err("down"), Err("denied")]);
     }
 }

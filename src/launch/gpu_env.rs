@@ -46,17 +46,17 @@ pub(crate) struct SelectedGpus {
     vendor: GpuVendor,
     model: String,
     /// Their keys for [`FIND_UUIDS_SCRIPT`], if they are selected by UUID.
-    uuid_keys: Option<Vec<String>>,
+    uuid_lookup_keys: Option<Vec<String>>,
 }
 
 impl SelectedGpus {
     /// The GPUs of `host` in the slot mask `granted`, or `None` if there are none.
-    pub fn new(host: &HostView, granted: u32, by_uuid: bool) -> Option<Self> {
-        Self::from_slots(&Gpus::from_host_with_all_slots(host)?.list, granted, by_uuid)
+    pub fn new(host: &HostView, granted_mask: u32, by_uuid: bool) -> Option<Self> {
+        Self::from_gpu_mask(&Gpus::from_host_including_unusable(host)?.list, granted_mask, by_uuid)
     }
 
-    fn from_slots(slots: &[Gpu], granted: u32, by_uuid: bool) -> Option<Self> {
-        let is_granted = |gpu: &&Gpu| granted & (1 << gpu.slot) != 0;
+    fn from_gpu_mask(slots: &[Gpu], granted_mask: u32, by_uuid: bool) -> Option<Self> {
+        let is_granted = |gpu: &&Gpu| granted_mask & (1 << gpu.slot) != 0;
         let first = slots.iter().find(is_granted)?;
         let same_vendor = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
         // CUDA has no numbers for MIG instances, may skip cards that it cannot use, and renumbers under MPS.
@@ -74,13 +74,13 @@ impl SelectedGpus {
             indices: same_vendor().filter(is_granted).map(|gpu| gpu.index).collect(),
             vendor: first.vendor,
             model: first.model.clone(),
-            uuid_keys: by_uuid.then(|| same_vendor().filter(is_granted).map(key).collect()),
+            uuid_lookup_keys: by_uuid.then(|| same_vendor().filter(is_granted).map(key).collect()),
         })
     }
 
     /// The first GPUs of `host` that satisfy `request`, without reserving them.
     pub fn first_free(host: &HostView, request: &GpuRequest) -> Option<Self> {
-        let free = request.slot_mask(host);
+        let free = request.matching_gpu_mask(host);
         let bits = (0..u32::BITS).map(|slot| free & (1 << slot)).filter(|bit| *bit != 0);
         Self::new(host, bits.take(request.count).sum(), false)
     }
@@ -90,8 +90,10 @@ impl SelectedGpus {
         indices.join(",")
     }
 
-    fn uuid_script(&self) -> Option<String> {
-        self.uuid_keys.as_ref().map(|keys| format!("keys={} count={}; {FIND_UUIDS_SCRIPT}", keys.join(","), keys.len()))
+    fn uuid_lookup_script(&self) -> Option<String> {
+        self.uuid_lookup_keys
+            .as_ref()
+            .map(|keys| format!("keys={} count={}; {FIND_UUIDS_SCRIPT}", keys.join(","), keys.len()))
     }
 
     fn variables_by_index(&self) -> Vec<(&'static str, String)> {
@@ -109,7 +111,7 @@ impl SelectedGpus {
 
     /// The environment variables for the job. Call this on the GPUs' own host: it may run `nvidia-smi`.
     pub fn environment(&self) -> io::Result<Vec<(&'static str, String)>> {
-        let Some(script) = self.uuid_script() else { return Ok(self.variables_by_index()) };
+        let Some(script) = self.uuid_lookup_script() else { return Ok(self.variables_by_index()) };
         let output = Command::new("/bin/sh").args(["-c", &script]).output()?;
         if !output.status.success() {
             return Err(io::Error::other(UUIDS_NOT_FOUND));
@@ -122,7 +124,7 @@ impl SelectedGpus {
     pub fn remote_command(&self, user_command: &[OsString]) -> String {
         let user_command: Vec<u8> = user_command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
         let escaped = escape_for_printf(&user_command);
-        if let Some(script) = self.uuid_script() {
+        if let Some(script) = self.uuid_lookup_script() {
             let find = format!(r#"uuids=$({script}) || {{ echo "peermon: {UUIDS_NOT_FOUND}" >&2; exit 125; }}"#);
             let export = r#"export CUDA_VISIBLE_DEVICES="$uuids" PEERMON_GPUS="$0""#;
             let run =
@@ -144,7 +146,7 @@ impl SelectedGpus {
 
 /// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
 pub(crate) fn env_hiding_reserved_gpus(local_host: &HostView) -> io::Result<(Vec<(&'static str, String)>, bool)> {
-    let slots = Gpus::from_host_with_all_slots(local_host).map(|gpus| gpus.list).unwrap_or_default();
+    let slots = Gpus::from_host_including_unusable(local_host).map(|gpus| gpus.list).unwrap_or_default();
     let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();
     let mut variables = Vec::new();
     for vendor in GpuVendor::ALL {
@@ -153,7 +155,7 @@ pub(crate) fn env_hiding_reserved_gpus(local_host: &HostView) -> io::Result<(Vec
             continue;
         }
         let visible = same_vendor().filter(|gpu| is_visible(gpu)).map(|gpu| 1 << gpu.slot).sum();
-        match (SelectedGpus::from_slots(&slots, visible, false), vendor) {
+        match (SelectedGpus::from_gpu_mask(&slots, visible, false), vendor) {
             (Some(devices), _) => variables.extend(devices.environment()?),
             (None, GpuVendor::Nvidia) => variables.push(("CUDA_VISIBLE_DEVICES", String::new())),
             (None, GpuVendor::Amd) => variables.push(("ROCR_VISIBLE_DEVICES", String::new())),
@@ -184,7 +186,7 @@ mod tests {
     /// Slots 0 and 3 of a host that reports no driver indices, like an older version.
     fn devices(vendor: GpuVendor, by_uuid: bool) -> SelectedGpus {
         let slots = [0, 1, 2, 3].map(|slot| Gpu { vendor, ..gpu(slot) });
-        SelectedGpus::from_slots(&slots, 0b1001, by_uuid).unwrap()
+        SelectedGpus::from_gpu_mask(&slots, 0b1001, by_uuid).unwrap()
     }
 
     fn gpu(slot: usize) -> Gpu {
@@ -205,7 +207,7 @@ mod tests {
         let smi_output = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
                    GPU 1: A100 (UUID: GPU-d)\nUnable to determine the device handle\nGPU 3: A100 (UUID: GPU-e)";
         let script = format!("#!/bin/sh\ncat <<'END'\n{smi_output}\nEND\n");
-        crate::os::fs::atomic_file::create(&dir.path().join("nvidia-smi"), &script, None).unwrap();
+        crate::os::fs::atomic_file::create_secret_file(&dir.path().join("nvidia-smi"), &script, None).unwrap();
         let path = dir.path().join("nvidia-smi");
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         Command::new("sh")
@@ -239,7 +241,7 @@ mod tests {
     #[test]
     fn gpus_under_mps_are_selected_by_uuid() {
         let slots = [(0, 1), (1, 3)].map(|(slot, card)| Gpu { driver_index: Some(card), mps: true, ..gpu(slot) });
-        let devices = SelectedGpus::from_slots(&slots, 0b10, false).unwrap();
+        let devices = SelectedGpus::from_gpu_mask(&slots, 0b10, false).unwrap();
         assert_eq!(run(&devices, &["echo $CUDA_VISIBLE_DEVICES"]), "GPU-e\n");
     }
 
@@ -251,7 +253,7 @@ mod tests {
             ..gpu(slot)
         });
         slots[3].unusable = Some(GpuUnusableReason::Failed);
-        let devices = |granted| SelectedGpus::from_slots(&slots, granted, false).unwrap();
+        let devices = |granted_mask| SelectedGpus::from_gpu_mask(&slots, granted_mask, false).unwrap();
         assert_eq!(run(&devices(0b10010), &["echo $CUDA_VISIBLE_DEVICES"]), "MIG-c,GPU-e\n");
         let missing = run_in_shell(&devices(0b01100), &["echo started"]);
         assert_eq!((missing.status.code(), missing.stdout.len()), (Some(125), 0));

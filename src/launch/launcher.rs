@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use super::exclusions::{Exclusion, Exclusions};
-use super::reserve::{GrantedReservation, ReservationRequester, SelectionRound};
-use super::ssh::candidates::{ProbeResults, is_probing_enabled, keep_trusted_names, report_retry, select_candidates};
+use super::exclusions::{ExcludedHosts, Exclusion};
+use super::reserve::{GrantedReservation, HostSelectionRound, ReservationRequester};
+use super::ssh::candidates::{
+    ProbeResults, exclude_untrusted_host_names, is_probing_enabled, report_retry, select_candidates,
+};
 use super::ssh::command::{LoginSettings, SshCommand};
 use super::ssh::forwarding::report_disabled_forwardings;
-use super::ssh::handover::SocketHandover;
+use super::ssh::handover::SshSocketPasser;
 use super::ssh::last_host;
 use super::ssh::route::Route;
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, report_placements};
+use crate::cli::host_query::{HostQuery, report_job_placements};
 use crate::cli::render::{self, table};
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
@@ -56,7 +58,7 @@ pub(crate) struct Launcher<'a> {
     pub should_probe: bool,
     pub adds_pending_load: bool,
     pub verbose: bool,
-    exclusions: Exclusions,
+    exclusions: ExcludedHosts,
     console: &'a Console,
 }
 
@@ -70,40 +72,41 @@ impl<'a> Launcher<'a> {
             max_candidates: None,
             adds_pending_load: true,
             verbose: false,
-            exclusions: Exclusions::default(),
+            exclusions: ExcludedHosts::default(),
             console,
         }
     }
 
     /// Returns the best hosts that grant the request and whose sshd answers, as many as `reserver` requests, waiting as long
     /// as it allows. It holds no grant while it waits, so competing requests cannot deadlock.
-    pub fn connect(&mut self, reserver: &mut ReservationRequester) -> Result<Vec<Connection>, Failure> {
-        self.connect_among(reserver, |_| Ok(()))
+    pub fn connect_to_best_hosts(&mut self, reserver: &mut ReservationRequester) -> Result<Vec<Connection>, Failure> {
+        self.connect_with_ranking_filter(reserver, |_| Ok(()))
     }
 
-    /// Like [`Launcher::connect`], but `narrow` can change the ranking of each round, or fail the round.
-    pub fn connect_among(
+    /// Like [`Launcher::connect_to_best_hosts`], but `narrow` can change the ranking of each round, or fail the round.
+    pub fn connect_with_ranking_filter(
         &mut self,
         reserver: &mut ReservationRequester,
         mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
         let query = self.query.clone();
-        let (connections, mut reply) = reserver.acquire(&query, self.console, |reserver, round| {
-            self.adjust_ranking(&mut round.ranking, reserver.is_first_round());
-            narrow(&mut round.ranking)?;
-            match reserver.host_count() {
-                1 => self.connect_one(reserver, round).map(|connection| vec![connection]),
-                count => self.connect_many(count, reserver, round),
-            }
-        })?;
+        let (connections, mut reply) =
+            reserver.retry_until_hosts_acquired(&query, self.console, |reserver, round| {
+                self.adjust_ranking(&mut round.ranking, reserver.is_first_round());
+                narrow(&mut round.ranking)?;
+                match reserver.host_count() {
+                    1 => self.connect_to_one_host(reserver, round).map(|connection| vec![connection]),
+                    count => self.connect_to_many_hosts(count, reserver, round),
+                }
+            })?;
         if self.adds_pending_load {
-            report_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
+            report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
         Ok(connections)
     }
 
     /// Returns the best host without contacting it.
-    pub fn preview(&self) -> Result<Connection, Failure> {
+    pub fn preview_connection(&self) -> Result<Connection, Failure> {
         let table = self.query.fetch_and_print_warnings(self.console)?.table;
         let mut ranking = self.query.rank(&table);
         self.adjust_ranking(&mut ranking, true);
@@ -125,7 +128,7 @@ impl<'a> Launcher<'a> {
     /// Returns the grants that no job took over, and leaves the queues. If the daemon is down, the grants expire instead.
     pub fn cancel_reservations(&self, reserver: &mut ReservationRequester) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
-            reserver.cancel(&mut client, |_| true);
+            reserver.cancel_claims(&mut client, |_| true);
         }
     }
 
@@ -136,14 +139,14 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Stops choosing `host`. If no other host is eligible, [`Launcher::connect`] fails with `failure`.
-    pub fn exclude(&mut self, host: NodeId, failure: Failure) {
+    /// Stops choosing `host`. If no other host is eligible, [`Launcher::connect_to_best_hosts`] fails with `failure`.
+    pub fn exclude_host(&mut self, host: NodeId, failure: Failure) {
         self.console.warn(format_args!("{}; looking for another host", failure.message));
         self.exclusions.exclude(host, failure);
     }
 
-    /// Avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect`] waits.
-    pub fn postpone(&mut self, host: NodeId, failure: Failure) {
+    /// Avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect_to_best_hosts`] waits.
+    pub fn postpone_host(&mut self, host: NodeId, failure: Failure) {
         if !self.exclusions.has_failed(host) {
             self.console.warn(format_args!("{}; trying again", failure.message));
         }
@@ -152,12 +155,12 @@ impl<'a> Launcher<'a> {
 
     /// Applies `[ssh] names` and `--sticky`.
     fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
-        keep_trusted_names(&self.query, ranking, should_explain.then_some(self.console));
+        exclude_untrusted_host_names(&self.query, ranking, should_explain.then_some(self.console));
         if self.selection == HostSelection::Sticky {
-            ranking.prefer_usual_host(&privileges::current_uid().to_string());
+            ranking.move_sticky_host_to_front(&privileges::current_uid().to_string());
         }
         if should_explain {
-            self.console.print_stderr(&self.query.explanation(ranking, self.login.naming));
+            self.console.print_stderr(&self.query.explanation(ranking, self.login.host_naming));
         }
     }
 
@@ -168,8 +171,10 @@ impl<'a> Launcher<'a> {
         ranking: &Ranking<'t>,
     ) -> Result<(Vec<&'t HostView>, usize), Failure> {
         Ok(match &self.selection {
-            HostSelection::Named(name) => (vec![last_host::find_if_up(name.as_str(), "the selected host", table)?], 1),
-            HostSelection::Last => (vec![last_host::find(&self.query.settings.environment, table)?], 1),
+            HostSelection::Named(name) => {
+                (vec![last_host::find_host_if_up(name.as_str(), "the selected host", table)?], 1)
+            }
+            HostSelection::Last => (vec![last_host::find_last_host(&self.query.settings.environment, table)?], 1),
             HostSelection::Best | HostSelection::Sticky => {
                 (ranking.best(usize::MAX), select_candidates(&self.query, table, ranking, self.max_candidates)?.len())
             }
@@ -178,18 +183,20 @@ impl<'a> Launcher<'a> {
 
     fn print_candidates(&self, hosts: &[&HostView], table: &HostTable) {
         if self.verbose {
-            let fields = table::columns(&[], self.login.naming, &table.hosts);
+            let fields = table::columns(&[], self.login.host_naming, &table.hosts);
             self.console.print_stderr(&table::hosts(hosts, &fields, render::ColourStyle::Plain));
         }
     }
 
-    fn connect_one(
+    fn connect_to_one_host(
         &mut self,
         reserver: &mut ReservationRequester,
-        round: &mut SelectionRound<'_>,
+        round: &mut HostSelectionRound<'_>,
     ) -> Result<Connection, Failure> {
         let (mut hosts, mut limit) = self.candidates(round.table, &round.ranking)?;
-        self.exclusions.filter(&mut hosts, |host| host.id, 1).map_err(|exclusion| fail_round(round, exclusion))?;
+        self.exclusions
+            .remove_excluded_hosts(&mut hosts, |host| host.id, 1)
+            .map_err(|exclusion| failure_from_exclusion(round, exclusion))?;
         if reserver.needs_reservation() {
             hosts = reserver.order_candidates(hosts);
             limit = if self.max_candidates.is_some() { limit } else { limit.max(QUEUED_HOSTS_MAX) };
@@ -200,7 +207,7 @@ impl<'a> Launcher<'a> {
         }
         if !reserver.needs_reservation() {
             return self.connect_first_reachable(&hosts).or_else(|failure| {
-                self.skip_unreachable(&hosts, &failure, reserver, round.client)?;
+                self.skip_unreachable_hosts(&hosts, &failure, reserver, round.client)?;
                 round.are_hosts_unreachable = true;
                 Err(failure)
             });
@@ -216,7 +223,7 @@ impl<'a> Launcher<'a> {
                     return Ok(Connection { grant: Some(grant), ..connection });
                 }
                 Err(failure) => {
-                    self.skip_unreachable(&[host], &failure, reserver, round.client)?;
+                    self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?;
                     last_failure = Some(failure);
                 }
             }
@@ -227,30 +234,35 @@ impl<'a> Launcher<'a> {
     }
 
     /// Probes only once enough hosts have agreed, because sshd penalises connections that are not used.
-    fn connect_many(
+    fn connect_to_many_hosts(
         &mut self,
         count: usize,
         reserver: &mut ReservationRequester,
-        round: &mut SelectionRound<'_>,
+        round: &mut HostSelectionRound<'_>,
     ) -> Result<Vec<Connection>, Failure> {
         self.query.require_requested_host_count(&round.ranking, round.table, count)?;
         let mut probed = BTreeMap::new();
         loop {
-            let result = self.exclusions.filter(&mut round.ranking.eligible, |ranked| ranked.host.id, count);
+            let result =
+                self.exclusions.remove_excluded_hosts(&mut round.ranking.eligible, |ranked| ranked.host.id, count);
             if let Err(exclusion) = result {
                 reserver.release_keeping_queue_position(round.client, |_| true);
-                return Err(fail_round(round, exclusion));
+                return Err(failure_from_exclusion(round, exclusion));
             }
             let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
             if reserver.needs_reservation() {
-                grants.extend(reserver.reserve_all(round, |reserved| reserved.len() == count, self.console)?);
+                grants.extend(reserver.reserve_enough_hosts_or_none(
+                    round,
+                    |reserved| reserved.len() == count,
+                    self.console,
+                )?);
                 hosts.retain(|host| grants.contains_key(&host.id));
             }
             let mut connections = Vec::new();
             for host in hosts.into_iter().take(count) {
                 match probed.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
                     Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
-                    Err(failure) => self.skip_unreachable(&[host], &failure, reserver, round.client)?,
+                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?,
                 }
             }
             if connections.len() == count {
@@ -261,7 +273,7 @@ impl<'a> Launcher<'a> {
     }
 
     /// Returns the hosts' grants and avoids the hosts for a while. Fails if no host has an sshd, as in the demo.
-    fn skip_unreachable(
+    fn skip_unreachable_hosts(
         &mut self,
         hosts: &[&HostView],
         failure: &Failure,
@@ -283,7 +295,7 @@ impl<'a> Launcher<'a> {
         if !self.should_probe {
             return Ok(self.build_connection(candidates[0], Route::without_probing(&self.login, candidates[0])));
         }
-        let (handover, console) = (SocketHandover::prepare(), self.console);
+        let (handover, console) = (SshSocketPasser::start_if_supported(), self.console);
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let target = |index: usize| {
             let mut route = Route::resolve(&self.login, candidates[index]);
@@ -293,7 +305,7 @@ impl<'a> Launcher<'a> {
             if let Some(reason) = route.probe_addresses.as_ref().err().filter(|_| self.verbose) {
                 console.info(format_args!("no probe: {reason}"));
             }
-            routes[index].insert(route).target()
+            routes[index].insert(route).probe_target()
         };
         let is_demo = demo::is_demo(&self.query.daemon);
         let outcome = probe::find_first_responsive(candidates.len(), target, |probe_results| {
@@ -304,12 +316,12 @@ impl<'a> Launcher<'a> {
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
         let results = ProbeResults { candidates, ports, results: &outcome.results };
         if is_demo && !outcome.results.contains(&probe::ProbeResult::Chosen) {
-            return Err(Failure::new(results.failure().exit, demo::NO_SSH_MESSAGE, ""));
+            return Err(Failure::new(results.no_answer_failure().exit, demo::NO_SSH_MESSAGE, ""));
         }
         // Each host's failure is reported once, however long the outage lasts.
-        let is_repeated = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
-        if is_repeated && !outcome.results.contains(&probe::ProbeResult::Chosen) {
-            return Err(results.failure());
+        let have_all_failed_before = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
+        if have_all_failed_before && !outcome.results.contains(&probe::ProbeResult::Chosen) {
+            return Err(results.no_answer_failure());
         }
         let chosen = results.chosen_index(console)?;
         let route = routes[chosen].take().expect("the chosen host was probed");
@@ -326,17 +338,20 @@ impl<'a> Launcher<'a> {
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
     fn build_connection(&self, host: &HostView, mut route: Route) -> Connection {
         let is_name_trusted = route.is_name_verified || self.query.settings.files.ssh.names.is_some();
-        if !is_name_trusted && !route.forwardings.is_empty() {
-            report_disabled_forwardings(&route.forwardings, &self.login, host, self.console);
-            route
-                .options
-                .extend(route.forwardings.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
+        if !is_name_trusted && !route.unverified_host_forwardings.is_empty() {
+            report_disabled_forwardings(&route.unverified_host_forwardings, &self.login, host, self.console);
+            route.options.extend(
+                route
+                    .unverified_host_forwardings
+                    .iter()
+                    .flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]),
+            );
         }
         Connection { host: host.clone(), grant: None, ssh: SshCommand::for_route(&self.login, &route), is_name_trusted }
     }
 }
 
-fn fail_round(round: &mut SelectionRound<'_>, exclusion: &Exclusion) -> Failure {
+fn failure_from_exclusion(round: &mut HostSelectionRound<'_>, exclusion: &Exclusion) -> Failure {
     round.are_hosts_unreachable = exclusion.is_temporary();
     exclusion.failure.clone()
 }

@@ -6,7 +6,7 @@
 use super::node::NodeId;
 
 /// Capacity grows by an eighth, because doubling would waste megabytes in the largest tables.
-const GROWTH_DIVISOR: usize = 8;
+const CAPACITY_GROWTH_DIVISOR: usize = 8;
 
 /// Lookups take logarithmic time even for adversarial ids. An insertion moves only the index, 12 bytes per host.
 #[derive(Clone, Debug)]
@@ -23,12 +23,12 @@ impl<V> IdMap<V> {
     }
 
     pub fn get(&self, id: NodeId) -> Option<&V> {
-        let (_, slot) = self.index[self.search(id).ok()?];
+        let (_, slot) = self.index[self.search_index(id).ok()?];
         self.slots[slot as usize].as_ref()
     }
 
     pub fn get_mut(&mut self, id: NodeId) -> Option<&mut V> {
-        let (_, slot) = self.index[self.search(id).ok()?];
+        let (_, slot) = self.index[self.search_index(id).ok()?];
         self.slots[slot as usize].as_mut()
     }
 
@@ -41,7 +41,7 @@ impl<V> IdMap<V> {
     }
 
     pub fn remove(&mut self, id: NodeId) -> Option<V> {
-        let (_, slot) = self.index.remove(self.search(id).ok()?);
+        let (_, slot) = self.index.remove(self.search_index(id).ok()?);
         self.vacant_slots.push(slot);
         self.slots[slot as usize].take()
     }
@@ -53,7 +53,7 @@ impl<V> IdMap<V> {
 
     /// Iterates in id order, starting at `first`.
     pub fn iter_from(&self, first: NodeId) -> impl Iterator<Item = (NodeId, &V)> {
-        let (Ok(position) | Err(position)) = self.search(first);
+        let (Ok(position) | Err(position)) = self.search_index(first);
         self.index[position..].iter().filter_map(|(id, slot)| Some((*id, self.slots[*slot as usize].as_ref()?)))
     }
 
@@ -64,7 +64,7 @@ impl<V> IdMap<V> {
 
     /// Returns the slot of `id`. If the slot is new, the caller must fill it.
     fn slot(&mut self, id: NodeId) -> &mut Option<V> {
-        let position = self.search(id).unwrap_or_else(|position| {
+        let position = self.search_index(id).unwrap_or_else(|position| {
             let slot = self.vacant_slots.pop().unwrap_or_else(|| self.add_slot());
             self.index.insert(position, (id, slot));
             position
@@ -75,20 +75,20 @@ impl<V> IdMap<V> {
     fn add_slot(&mut self) -> u32 {
         let slot = self.slots.len();
         if slot == self.slots.capacity() {
-            self.slots.reserve_exact(1 + slot / GROWTH_DIVISOR);
+            self.slots.reserve_exact(1 + slot / CAPACITY_GROWTH_DIVISOR);
         }
         self.slots.push(None);
         u32::try_from(slot).expect("host tables are limited to far fewer entries")
     }
 
     /// Like `binary_search`, but searches a growing window around the interpolated position of `id`.
-    fn search(&self, id: NodeId) -> Result<usize, usize> {
+    fn search_index(&self, id: NodeId) -> Result<usize, usize> {
         let len = self.index.len();
         let interpolate = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
         let Some((probed_id, _)) = self.index.get(interpolate(id)) else { return Err(0) };
         // Nearby ids deviate from their interpolated positions by about the same amount.
-        let guess = (2 * interpolate(id)).saturating_sub(interpolate(*probed_id)).min(len - 1);
-        let (mut low, mut high, mut step) = (guess, guess + 1, 2);
+        let estimated_position = (2 * interpolate(id)).saturating_sub(interpolate(*probed_id)).min(len - 1);
+        let (mut low, mut high, mut step) = (estimated_position, estimated_position + 1, 2);
         while low > 0 && self.index[low].0 > id {
             (low, high, step) = (low.saturating_sub(step), low, 2 * step);
         }

@@ -55,7 +55,7 @@ impl NetworkList {
     pub fn parse_line(text: &str) -> Result<IpNet, NetworkListError> {
         let error = || NetworkListError(text.escape_default().take(QUOTED_LINE_LEN_MAX).collect());
         if let Ok(net) = IpNet::from_str(text) {
-            return Ok(canonical(net.trunc()));
+            return Ok(unmap_ipv4_network(net.trunc()));
         }
         if let Ok(address) = IpAddr::from_str(text) {
             return Ok(IpNet::from(address.to_canonical()));
@@ -102,7 +102,7 @@ impl NetworkList {
 }
 
 /// Converts an IPv4-mapped network to IPv4, to match the addresses compared with it.
-fn canonical(net: IpNet) -> IpNet {
+fn unmap_ipv4_network(net: IpNet) -> IpNet {
     match (net.network().to_canonical(), net.prefix_len().checked_sub(128 - 32)) {
         (IpAddr::V4(v4), Some(bits)) if net.network().is_ipv6() => Ipv4Net::new(v4, bits).map_or(net, IpNet::V4),
         _ => net,
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check_accepts(lines: &[&str], inside: &[&str], outside: &[&str]) {
+    fn assert_accepted_addresses(lines: &[&str], inside: &[&str], outside: &[&str]) {
         let list = NetworkList::new(lines.iter().map(|line| NetworkList::parse_line(line).unwrap()).collect());
         for address in inside {
             assert!(list.accepts(address.parse().unwrap()), "{address} is inside {lines:?}");
@@ -126,11 +126,19 @@ mod tests {
 
     #[test]
     fn accepts_legacy_prefixes_and_cidr() {
-        check_accepts(&["130.58.68"], &["130.58.68.1", "::ffff:130.58.68.255"], &["130.58.6.8", "130.58.69.1", "::1"]);
-        check_accepts(&["10.0.0.0/8", "2001:db8::/32"], &["10.9.9.9", "2001:db8::7"], &["11.0.0.1", "2001:db9::"]);
-        check_accepts(&["192.0.2.7"], &["192.0.2.7"], &["192.0.2.70"]);
-        check_accepts(&["::ffff:192.0.2.0/120"], &["192.0.2.7", "::ffff:192.0.2.8"], &["192.0.3.7", "::1"]);
-        check_accepts(&[], &["192.0.2.7", "::1"], &[]);
+        assert_accepted_addresses(
+            &["130.58.68"],
+            &["130.58.68.1", "::ffff:130.58.68.255"],
+            &["130.58.6.8", "130.58.69.1", "::1"],
+        );
+        assert_accepted_addresses(
+            &["10.0.0.0/8", "2001:db8::/32"],
+            &["10.9.9.9", "2001:db8::7"],
+            &["11.0.0.1", "2001:db9::"],
+        );
+        assert_accepted_addresses(&["192.0.2.7"], &["192.0.2.7"], &["192.0.2.70"]);
+        assert_accepted_addresses(&["::ffff:192.0.2.0/120"], &["192.0.2.7", "::ffff:192.0.2.8"], &["192.0.3.7", "::1"]);
+        assert_accepted_addresses(&[], &["192.0.2.7", "::1"], &[]);
     }
 
     #[test]

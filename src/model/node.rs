@@ -106,12 +106,12 @@ impl SessionId {
     }
 
     /// The top bit, which is set if the session has a key.
-    const HAS_KEY: u64 = 1 << 63;
+    const HAS_KEY_BIT: u64 = 1 << 63;
 
     /// Creates the id of a session without a key from random bits. Zero is mapped to one.
     #[must_use]
     pub const fn from_entropy(entropy: u64) -> Self {
-        match NonZeroU64::new(entropy & !Self::HAS_KEY) {
+        match NonZeroU64::new(entropy & !Self::HAS_KEY_BIT) {
             Some(number) => Self(number),
             None => Self(NonZeroU64::MIN),
         }
@@ -123,13 +123,13 @@ impl SessionId {
         let digest = Sha256::new().chain_update(b"peermon session 1").chain_update(key).finalize();
         let number = digest[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
         // The top bit is set, so the id is not zero.
-        Self(NonZeroU64::new(number | Self::HAS_KEY).unwrap_or(NonZeroU64::MAX))
+        Self(NonZeroU64::new(number | Self::HAS_KEY_BIT).unwrap_or(NonZeroU64::MAX))
     }
 
     /// Returns whether the id was derived from a public key.
     #[must_use]
     pub const fn has_key(self) -> bool {
-        self.0.get() & Self::HAS_KEY != 0
+        self.0.get() & Self::HAS_KEY_BIT != 0
     }
 
     /// Returns the value used in datagram headers.

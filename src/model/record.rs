@@ -45,7 +45,7 @@ impl OptionalFacts {
 pub struct LocalSample {
     /// The payload of the [`Report`].
     pub quick: Body,
-    /// The payload of the [`Card`].
+    /// The payload of the [`HostMetadata`].
     pub slow: Body,
     /// Whether the host refuses new work.
     pub not_offered: bool,
@@ -61,7 +61,7 @@ pub type HashLink = [u8; 7];
 /// A signature (Ed25519, RFC 8032).
 pub type Signature = [u8; 64];
 
-/// A report's proof of origin: a link of the hash chain anchored in the host's [`Card`], and a MAC keyed with the next
+/// A report's proof of origin: a link of the hash chain anchored in the host's [`HostMetadata`], and a MAC keyed with the next
 /// link.
 ///
 /// A chain belongs to one incarnation, so such a report carries only its sequence number. Its incarnation is zero until
@@ -81,7 +81,7 @@ pub struct Report {
     pub id: NodeId,
     /// Incremented by the host for each report.
     pub version: Version,
-    /// The sequence number of the matching [`Card`] in the same incarnation.
+    /// The sequence number of the matching [`HostMetadata`] in the same incarnation.
     pub card: u32,
     /// Whether the host refuses new work. It is outside the payload, so that versions which cannot decode the reason
     /// still obey it.
@@ -154,7 +154,7 @@ pub enum Record {
 pub enum RecordKind {
     /// [`Report`]
     Report = 0,
-    /// [`Card`]
+    /// [`HostMetadata`]
     Card = 1,
     /// [`Departure`]
     Departure = 2,

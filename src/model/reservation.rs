@@ -19,13 +19,13 @@ pub struct GpuProcess {
 }
 
 /// Set in a `NotNow` answer if the obstacle is brief: the host is sampling its GPUs or has just restarted.
-pub const SETTLING_BIT: u32 = 1 << 31;
+pub const RETRY_SOON_BIT: u32 = 1 << 31;
 
 /// Set in an unsolicited `NotNow` answer, which tells a waiter to ask again now.
-pub const WAKE_UP_BIT: u32 = 1 << 30;
+pub const RETRY_NOW_BIT: u32 = 1 << 30;
 
 /// The bits of a `NotNow` answer that count the requests ahead.
-pub const WAITERS_AHEAD_MASK: u32 = WAKE_UP_BIT - 1;
+pub const WAITERS_AHEAD_MASK: u32 = RETRY_NOW_BIT - 1;
 
 /// The top 19 bits of a structured request number. Older clients choose all 64 bits at random.
 const REQUEST_ID_TAG: u64 = 0x5_A3C7;
@@ -70,7 +70,7 @@ pub fn expects_holder(request: u64) -> bool {
 
 /// Returns the lowest `count` set bits of `bits`, or all of them if there are fewer.
 #[must_use]
-pub fn lowest_bits(bits: u32, count: u8) -> u32 {
+pub fn lowest_set_bits(bits: u32, count: u8) -> u32 {
     let mut rest = bits;
     for _ in 0..count {
         rest &= rest.wrapping_sub(1);
@@ -80,7 +80,7 @@ pub fn lowest_bits(bits: u32, count: u8) -> u32 {
 
 /// A holder's request to take over, renew or restore a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hold {
+pub struct HoldReservationRequest {
     /// The daemon that made the grant. One machine can run the daemons of several networks.
     pub host: NodeId,
     /// The request number of the claim.
@@ -95,9 +95,9 @@ pub struct Hold {
     pub age_seconds: u32,
 }
 
-/// The answer to a [`Hold`].
+/// The answer to a [`HoldReservationRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HoldAnswer {
+pub enum HoldReservationAnswer {
     /// The reservation is held.
     Held {
         /// One bit per GPU.

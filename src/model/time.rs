@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ages_round_up() {
+    fn age_rounds_up_to_hundredths_of_a_second() {
         assert_eq!(Age::from_duration(Duration::from_micros(1)).as_hundredths(), 1);
         assert_eq!(Age::from_duration(Duration::from_millis(10)).as_hundredths(), 1);
         assert_eq!(Age::from_duration(Duration::from_secs(u64::MAX)).as_hundredths(), u32::MAX);

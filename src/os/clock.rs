@@ -47,10 +47,10 @@ impl ClockJumpDetector {
 
     /// Whether the wall clock has jumped since the last call.
     pub fn has_jumped(&mut self) -> bool {
-        self.update_offset(wall_micros() - now().as_micros())
+        self.update_and_detect_jump(wall_micros() - now().as_micros())
     }
 
-    fn update_offset(&mut self, offset_micros: i64) -> bool {
+    fn update_and_detect_jump(&mut self, offset_micros: i64) -> bool {
         let change = Duration::from_micros(offset_micros.abs_diff(self.offset_micros));
         self.offset_micros = offset_micros;
         change > CLOCK_JUMP_THRESHOLD
@@ -62,12 +62,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn detects_clock_step_once_and_ignores_slew() {
+    fn clock_jump_is_reported_once_and_slow_drift_is_ignored() {
         let mut detector = ClockJumpDetector { offset_micros: 0 };
-        assert!(!detector.update_offset(9_000_000));
-        assert!(!detector.update_offset(18_000_000));
-        assert!(detector.update_offset(-10 * 31_536_000_000_000));
-        assert!(!detector.update_offset(-10 * 31_536_000_000_000));
+        assert!(!detector.update_and_detect_jump(9_000_000));
+        assert!(!detector.update_and_detect_jump(18_000_000));
+        assert!(detector.update_and_detect_jump(-10 * 31_536_000_000_000));
+        assert!(!detector.update_and_detect_jump(-10 * 31_536_000_000_000));
         assert!(!ClockJumpDetector::start().has_jumped());
     }
 }

@@ -29,7 +29,7 @@ impl LogoutPolicy {
     pub fn detect() -> Self {
         let user = processes::user_name(privileges::current_uid());
         let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        if !is_in_session(&cgroup) || !is_killed_at_logout(&user, property) {
+        if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, property) {
             Self::Survives
         } else if Path::new(LINGER_DIR).join(&user).exists() {
             Self::SurvivesUnderManager
@@ -39,7 +39,7 @@ impl LogoutPolicy {
     }
 }
 
-fn is_in_session(cgroup: &str) -> bool {
+fn is_in_login_session(cgroup: &str) -> bool {
     cgroup.split(['/', '\n']).any(|part| part.starts_with("session-") && part.ends_with(".scope"))
 }
 
@@ -86,7 +86,7 @@ mod tests {
             };
             assert_eq!(is_killed_at_logout("ada", get_property), expected, "{kill} {exclude} {only}");
         }
-        assert!(is_in_session("0::/user.slice/user-7.slice/session-3.scope\n"));
-        assert!(!is_in_session("0::/system.slice/sshd.service\n"));
+        assert!(is_in_login_session("0::/user.slice/user-7.slice/session-3.scope\n"));
+        assert!(!is_in_login_session("0::/system.slice/sshd.service\n"));
     }
 }

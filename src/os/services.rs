@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn standard_service_command_uses_running_manager() {
+    fn service_command_matches_the_running_service_manager() {
         for (paths, expected) in [
             (&["run/systemd/system"][..], "systemctl status chrony"),
             (&["run/openrc"], "rc-service chrony status"),

@@ -51,11 +51,11 @@ impl CgroupLimits {
 /// The cgroups whose limits apply to users' jobs.
 #[derive(Debug)]
 pub(super) struct Cgroups {
-    membership: CachedFile,
+    cgroup_membership: CachedFile,
     /// The `mountinfo` of a mock `/proc`.
     mock_mounts: Option<MountWatcher>,
     /// The membership and mounts from which `controllers` was derived.
-    last_membership_and_mounts: (String, MountTable),
+    last_cgroup_and_mount_state: (String, MountTable),
     controllers: Vec<Controller>,
     configured_limits: CgroupLimits,
     limits_read_at: Option<Timestamp>,
@@ -64,9 +64,9 @@ pub(super) struct Cgroups {
 impl Cgroups {
     pub fn new(machine: &LocalMachine) -> Self {
         Self {
-            membership: CachedFile::optional(machine.proc.join("self/cgroup")),
-            mock_mounts: (!machine.is_real).then(|| MountWatcher::new(machine.proc.join("self/mountinfo"))),
-            last_membership_and_mounts: Default::default(),
+            cgroup_membership: CachedFile::optional(machine.proc.join("self/cgroup")),
+            mock_mounts: (!machine.uses_real_proc).then(|| MountWatcher::new(machine.proc.join("self/mountinfo"))),
+            last_cgroup_and_mount_state: Default::default(),
             controllers: Vec::new(),
             configured_limits: CgroupLimits::default(),
             limits_read_at: None,
@@ -92,18 +92,18 @@ impl Cgroups {
 
     /// Finds the controllers again if this process has moved or the mounts have changed.
     fn discover_controllers(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) {
-        let Some(membership) = self.membership.read_text(cx) else { return };
+        let Some(cgroup_membership) = self.cgroup_membership.read_text(cx) else { return };
         let mounts = self.mock_mounts.as_mut().map_or_else(|| cx.mounts.clone(), |watch| watch.read(machine, cx));
-        let current = (membership, mounts);
-        if current == self.last_membership_and_mounts {
+        let current = (cgroup_membership, mounts);
+        if current == self.last_cgroup_and_mount_state {
             return;
         }
-        self.last_membership_and_mounts = current;
+        self.last_cgroup_and_mount_state = current;
         self.controllers.clear();
-        let (membership, mounts) = &self.last_membership_and_mounts;
-        let Ok(process_groups) = ProcessCGroups::from_read(membership.as_bytes()) else { return };
+        let (cgroup_membership, mounts) = &self.last_cgroup_and_mount_state;
+        let Ok(process_groups) = ProcessCGroups::from_read(cgroup_membership.as_bytes()) else { return };
         for hierarchy in
-            mounts.cgroup_lines().filter_map(|line| Hierarchy::parse(&to_ascii(line.to_vec()), &process_groups))
+            mounts.cgroup_lines().filter_map(|line| CgroupHierarchy::parse(&to_ascii(line.to_vec()), &process_groups))
         {
             for group in hierarchy.groups(machine.slice) {
                 self.controllers.extend(
@@ -121,7 +121,7 @@ enum CgroupVersion {
 }
 
 /// A mounted cgroup hierarchy.
-struct Hierarchy {
+struct CgroupHierarchy {
     version: CgroupVersion,
     mount_point: PathBuf,
     /// The controllers that may be attached to it.
@@ -130,7 +130,7 @@ struct Hierarchy {
     process_path: String,
 }
 
-impl Hierarchy {
+impl CgroupHierarchy {
     /// Parses a line of `mountinfo`. `None` unless it is a cgroup mount that contains this process.
     fn parse(line: &str, process_groups: &ProcessCGroups) -> Option<Self> {
         let mount = MountInfo::from_line(line).ok()?;
@@ -140,13 +140,13 @@ impl Hierarchy {
             _ => return None,
         };
         // A controller is attached to one hierarchy only.
-        let is_attached = |name: &&str| match version {
+        let hierarchy_has_controller = |name: &&str| match version {
             CgroupVersion::V1 => mount.super_options.contains_key(*name),
             CgroupVersion::V2 => {
                 !process_groups.0.iter().flat_map(|group| &group.controllers).any(|attached| attached == name)
             }
         };
-        let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(is_attached).collect();
+        let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(hierarchy_has_controller).collect();
         let process_group = process_groups.0.iter().find(|group| match version {
             CgroupVersion::V1 => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
             CgroupVersion::V2 => group.hierarchy == 0,
@@ -295,7 +295,7 @@ mod tests {
     /// Checks the limits found in a mock directory tree.
     #[track_caller]
     fn assert_limits(
-        membership: &str,
+        cgroup_membership: &str,
         mounts: &[&str],
         slice: SystemdSlice,
         files: &[(&str, &str)],
@@ -308,7 +308,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         };
-        write("proc/self/cgroup", membership);
+        write("proc/self/cgroup", cgroup_membership);
         write("proc/self/mountinfo", &mounts.join("\n").replace("ROOT", root));
         files.iter().for_each(|(name, text)| write(name, text));
         let machine = LocalMachine::new(&dir.path().join("proc"), slice);
@@ -366,15 +366,15 @@ mod tests {
     }
 
     #[test]
-    fn user_slice_applies_only_to_private_daemon() {
-        let membership = "0::/user.slice/user-7.slice/user@7.service/app.slice/peermon.service\n";
+    fn user_slice_limits_apply_only_to_per_user_daemon() {
+        let cgroup_membership = "0::/user.slice/user-7.slice/user@7.service/app.slice/peermon.service\n";
         let files = [
             ("cgroup/user.slice/user-7.slice/memory.max", "1048576"),
             ("cgroup/user.slice/user-7.slice/user@7.service/memory.max", "1024"),
         ];
         let expected = CgroupLimits { memory_kib: Some(1024), ..CgroupLimits::default() };
-        assert_limits(membership, &[CGROUP2_MOUNT], SystemdSlice::User, &files, expected);
-        assert_limits(membership, &[CGROUP2_MOUNT], SystemdSlice::Host, &files, CgroupLimits::default());
+        assert_limits(cgroup_membership, &[CGROUP2_MOUNT], SystemdSlice::User, &files, expected);
+        assert_limits(cgroup_membership, &[CGROUP2_MOUNT], SystemdSlice::Host, &files, CgroupLimits::default());
     }
 
     #[test]

@@ -108,19 +108,19 @@ fn check_sshd(address: SocketAddr) -> CheckOutcome {
 pub struct DirCheck {
     path: PathBuf,
     /// The outcome of an earlier run that is still blocked.
-    pending: Option<Receiver<CheckOutcome>>,
+    pending_outcome: Option<Receiver<CheckOutcome>>,
 }
 
 impl DirCheck {
     /// Creates the check for `path`.
     #[must_use]
     pub fn new(path: PathBuf) -> Self {
-        Self { path, pending: None }
+        Self { path, pending_outcome: None }
     }
 
     /// Runs the check, unless the previous run is still blocked.
     pub fn run(&mut self) -> CheckOutcome {
-        let (outcome, timeout) = match self.pending.take() {
+        let (outcome, timeout) = match self.pending_outcome.take() {
             Some(outcome) => (outcome, Duration::ZERO),
             None => {
                 let ((sender, outcome), path) = (channel::bounded(1), self.path.clone());
@@ -131,7 +131,7 @@ impl DirCheck {
             }
         };
         outcome.recv_timeout(timeout).unwrap_or_else(|_| {
-            self.pending = Some(outcome);
+            self.pending_outcome = Some(outcome);
             Err(format!("{} does not respond", self.path.display()))
         })
     }
@@ -204,9 +204,9 @@ mod tests {
     }
 
     #[test]
-    fn hung_directory_keeps_one_thread() {
+    fn directory_check_waits_for_its_blocked_thread() {
         let (answer, outcome) = channel::bounded(1);
-        let mut check = DirCheck { path: "/proc".into(), pending: Some(outcome) };
+        let mut check = DirCheck { path: "/proc".into(), pending_outcome: Some(outcome) };
         assert_eq!(check.run(), Err("/proc does not respond".to_owned()));
         answer.send(Ok(Some("full".to_owned()))).unwrap();
         assert_eq!(check.run(), Ok(Some("full".to_owned())));

@@ -45,7 +45,7 @@ enum CpuinfoCacheKey {
 /// Counts the CPUs that init of this machine or container may use.
 #[derive(Debug)]
 pub(super) struct LogicalCpuCounter {
-    lists: CpuListFiles,
+    cpu_list_files: CpuListFiles,
     pub cpuinfo: CachedFile,
     stat: CachedFile,
     cpu_count: SingleEntryCache<CpuinfoCacheKey, u32>,
@@ -54,12 +54,14 @@ pub(super) struct LogicalCpuCounter {
 impl LogicalCpuCounter {
     pub fn new(machine: &LocalMachine) -> Self {
         let [cpuinfo, stat] = ["cpuinfo", "stat"].map(|file| CachedFile::required(machine.proc.join(file)));
-        Self { lists: CpuListFiles::new(machine), cpuinfo, stat, cpu_count: SingleEntryCache::default() }
+        Self { cpu_list_files: CpuListFiles::new(machine), cpuinfo, stat, cpu_count: SingleEntryCache::default() }
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u32> {
-        let version = match self.cpuinfo.backing() {
-            Some(FileBackingKind::Kernel) | None => self.lists.online.read_text(cx).map(CpuinfoCacheKey::Online),
+        let version = match self.cpuinfo.backing_kind() {
+            Some(FileBackingKind::Kernel) | None => {
+                self.cpu_list_files.online.read_text(cx).map(CpuinfoCacheKey::Online)
+            }
             Some(FileBackingKind::Regular) => {
                 FileVersion::read(self.cpuinfo.path()).ok().flatten().map(CpuinfoCacheKey::Stored)
             }
@@ -73,7 +75,7 @@ impl LogicalCpuCounter {
             .get_or_compute(version, || count(&mut self.cpuinfo, |line| line.starts_with(b"processor")))
             // `cpu0 …`, but not the total in `cpu …`.
             .or_else(|| count(&mut self.stat, |line| matches!(line, [b'c', b'p', b'u', b'0'..=b'9', ..])))?;
-        let allowed = self.lists.allowed(cx).and_then(|list| count_processors(&list));
+        let allowed = self.cpu_list_files.allowed(cx).and_then(|list| count_processors(&list));
         Some(cpu_count.min(allowed.unwrap_or(cpu_count)))
     }
 }
@@ -81,19 +83,19 @@ impl LogicalCpuCounter {
 /// Counts the cores that have at least one online, allowed hardware thread.
 #[derive(Debug)]
 pub(super) struct PhysicalCoreCounter {
-    lists: CpuListFiles,
+    cpu_list_files: CpuListFiles,
     count: SingleEntryCache<(String, Option<String>), u32>,
 }
 
 impl PhysicalCoreCounter {
     pub fn new(machine: &LocalMachine) -> Self {
-        Self { lists: CpuListFiles::new(machine), count: SingleEntryCache::default() }
+        Self { cpu_list_files: CpuListFiles::new(machine), count: SingleEntryCache::default() }
     }
 
     /// `None` if the topology is not visible.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Option<u32> {
-        let allowed = self.lists.allowed(cx);
-        let key = self.lists.online.read_text(cx).map(|online| (online, allowed.clone()));
+        let allowed = self.cpu_list_files.allowed(cx);
+        let key = self.cpu_list_files.online.read_text(cx).map(|online| (online, allowed.clone()));
         let count =
             self.count.get_or_compute(key, || count_cores(&machine.sys.join(CPU_DIRECTORY), allowed.as_deref()));
         count.filter(|cores| *cores > 0)

@@ -38,7 +38,7 @@ pub struct LocalMachine {
     pub(super) wsl_lib: PathBuf,
     pub(super) slice: SystemdSlice,
     /// Whether these are the real directories rather than mocks.
-    pub(super) is_real: bool,
+    pub(super) uses_real_proc: bool,
 }
 
 impl LocalMachine {
@@ -46,8 +46,8 @@ impl LocalMachine {
     /// `sysfs`, `share`, `dev` and `wsl`.
     #[must_use]
     pub fn new(proc: &Path, slice: SystemdSlice) -> Self {
-        let is_real = proc == Path::new("/proc");
-        let dir = |real: &str, name: &str| if is_real { real.into() } else { proc.join(name) };
+        let uses_real_proc = proc == Path::new("/proc");
+        let dir = |real: &str, name: &str| if uses_real_proc { real.into() } else { proc.join(name) };
         Self {
             proc: proc.into(),
             etc: dir("/etc", "etc"),
@@ -57,7 +57,7 @@ impl LocalMachine {
             dev: dir("/dev", "dev"),
             wsl_lib: dir("/usr/lib/wsl/lib", "wsl"),
             slice,
-            is_real,
+            uses_real_proc,
         }
     }
 }

@@ -76,12 +76,12 @@ impl Metric {
     /// All metrics of `machine` in reading order, including the free space in `/tmp` and in `dirs`.
     #[must_use]
     pub fn all(machine: &LocalMachine, dirs: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
-        let basic = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
-        let optional = [Self::Pressure, Self::Users, Self::DrainFile, Self::Condition, Self::Topology];
-        let tmp = machine.is_real.then(|| Self::FreeSpace(TMP_DIR_NAME.into(), "/tmp".into()));
+        let basic_metrics = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
+        let optional_metrics = [Self::Pressure, Self::Users, Self::DrainFile, Self::Condition, Self::Topology];
+        let tmp = machine.uses_real_proc.then(|| Self::FreeSpace(TMP_DIR_NAME.into(), "/tmp".into()));
         let dirs = dirs.into_iter().map(|(name, path)| Self::FreeSpace(name, path));
         // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
-        basic.into_iter().chain(optional).chain(tmp).chain(dirs).chain([Self::Load]).collect()
+        basic_metrics.into_iter().chain(optional_metrics).chain(tmp).chain(dirs).chain([Self::Load]).collect()
     }
 
     /// The main file or directory that is read.

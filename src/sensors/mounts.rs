@@ -46,7 +46,7 @@ impl MountWatcher {
             .open_file()
             .is_some_and(|file| poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLPRI)], PollTimeout::ZERO) == Ok(0));
         if !is_current {
-            let is_regular_file = self.file.backing() == Some(FileBackingKind::Regular);
+            let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
             let file_version = is_regular_file.then(|| FileVersion::read(self.file.path()).ok()?).flatten();
             let keep_relevant = |lines: &mut Vec<u8>, line: &[u8]| {
                 if is_relevant_mount(line, machine) {

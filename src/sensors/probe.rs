@@ -88,7 +88,7 @@ impl MetricProbe {
     #[must_use]
     pub fn period(&self) -> Duration {
         // Nothing can be assumed about a mock file, and an unreadable one should recover at once.
-        let period_unless_mock = |file: &CachedFile, period| match file.backing() {
+        let period_unless_mock = |file: &CachedFile, period| match file.backing_kind() {
             Some(FileBackingKind::Kernel | FileBackingKind::Fuse) => period,
             Some(FileBackingKind::Regular) | None => Duration::ZERO,
         };

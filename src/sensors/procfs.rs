@@ -82,14 +82,14 @@ impl Memory {
             line.trim().strip_suffix("kB")?.trim_end().parse().ok()
         };
         // Kernels before 3.14 and WSL 1 lack MemAvailable. Estimate it as `free` used to.
-        let estimate = || -> Option<u64> {
+        let estimate_available_kib = || -> Option<u64> {
             let free: u64 = field("MemFree")?;
             let caches = ["Buffers", "Cached"].into_iter().filter_map(field);
             Some(caches.fold(free, u64::saturating_add))
         };
         Self {
             total_kib: field("MemTotal"),
-            available_kib: field("MemAvailable").or_else(estimate),
+            available_kib: field("MemAvailable").or_else(estimate_available_kib),
             swap_used_kib: field("SwapTotal").zip(field("SwapFree")).map(|(total, free)| total.saturating_sub(free)),
         }
     }
@@ -97,7 +97,7 @@ impl Memory {
 
 /// Total and available memory, capped by `limits`.
 pub(super) fn apply_limits(memory: Memory, limits: &CgroupLimits) -> (Option<u64>, Option<u64>) {
-    let cap = |a: Option<u64>, b: Option<u64>| a.map(|a| a.min(b.unwrap_or(a)));
-    let total = cap(memory.total_kib, limits.memory_kib);
-    (total, cap(cap(memory.available_kib, limits.memory_available_kib), total))
+    let apply_optional_limit = |a: Option<u64>, b: Option<u64>| a.map(|a| a.min(b.unwrap_or(a)));
+    let total = apply_optional_limit(memory.total_kib, limits.memory_kib);
+    (total, apply_optional_limit(apply_optional_limit(memory.available_kib, limits.memory_available_kib), total))
 }

@@ -97,7 +97,7 @@ fn is_backup_file(path: &Path) -> bool {
 
 /// The executable files in `dir`, sorted by name, without backup copies.
 #[must_use]
-pub fn list(dir: &Path) -> Vec<PathBuf> {
+pub fn list_programs(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let is_executable =
         |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & EXECUTABLE_MODE_BITS != 0);

@@ -13,7 +13,7 @@ use super::metric::{Metric, MetricValue};
 use super::mounts::MountTable;
 use super::probe::MetricProbe;
 use super::procfs::{Memory, apply_limits};
-use super::run_queue::RunQueue;
+use super::run_queue::RunQueueSamples;
 use super::source::{OpenFileLimit, ReadContext};
 use super::users::LoggedInUsers;
 use crate::facts::{DiskSpace, HostFacts, HostFlags, Load, Pressure, UserPresence, physical_cores, recent_load};
@@ -25,7 +25,7 @@ use crate::os::clock;
 pub struct Readings {
     mounts: MountTable,
     load: Option<u32>,
-    run_queue: RunQueue,
+    run_queue: RunQueueSamples,
     memory: Memory,
     cores: Option<u32>,
     physical_cores: Option<u32>,
@@ -78,7 +78,7 @@ impl Readings {
     /// Marks a metric as unknown because its read has stalled.
     pub fn mark_unknown(&mut self, metric: &Metric) {
         match metric {
-            Metric::Load => (self.load, self.run_queue) = (None, RunQueue::default()),
+            Metric::Load => (self.load, self.run_queue) = (None, RunQueueSamples::default()),
             Metric::Memory => self.memory = Memory::default(),
             Metric::Cores => self.cores = None,
             Metric::Topology => self.physical_cores = None,
@@ -99,11 +99,11 @@ impl Readings {
     #[must_use]
     pub fn to_facts(&self, now: Timestamp) -> HostFacts {
         // Without the limits, a container's share of the machine is unknown.
-        let limited = self.limits.map(|limits| {
+        let resources_within_limits = self.limits.map(|limits| {
             let (total, available) = apply_limits(self.memory, &limits);
             (self.cores.map(|cores| cores.min(limits.cores.unwrap_or(cores)).max(1)), total, available)
         });
-        let (cores, total_kib, available_kib) = limited.unwrap_or_default();
+        let (cores, total_kib, available_kib) = resources_within_limits.unwrap_or_default();
         let to_mib = |kib: Option<u64>| kib.and_then(|kib| u32::try_from(kib >> 10).ok());
         let uptime = self.uptime.map(|(uptime, read_at)| (uptime + now.since(read_at)).as_secs());
         let mut facts = HostFacts {
@@ -147,7 +147,8 @@ impl Readings {
 pub fn sample(proc: &Path, slice: SystemdSlice) -> HostFacts {
     let (machine, now, mut readings) = (LocalMachine::new(proc, slice), clock::now(), Readings::default());
     for metric in Metric::all(&machine, []) {
-        let cx = ReadContext { now, mounts: readings.mounts(), budget: &OpenFileLimit::default(), may_block: true };
+        let cx =
+            ReadContext { now, mounts: readings.mounts(), open_file_limit: &OpenFileLimit::default(), may_block: true };
         let value = MetricProbe::new(metric, &machine).read(&machine, &cx);
         readings.update(now, value);
     }

@@ -11,9 +11,9 @@ const AVERAGING_WINDOW: Duration = Duration::from_secs(10);
 
 /// The recent samples.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RunQueue(VecDeque<(Timestamp, u32)>);
+pub(super) struct RunQueueSamples(VecDeque<(Timestamp, u32)>);
 
-impl RunQueue {
+impl RunQueueSamples {
     pub fn push(&mut self, now: Timestamp, tasks: u32) {
         while self.0.front().is_some_and(|(sampled_at, _)| now.since(*sampled_at) > AVERAGING_WINDOW) {
             self.0.pop_front();
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn run_queue_mean_covers_last_ten_seconds() {
-        let (start, mut queue) = (Timestamp::from_micros(1_000_000), RunQueue::default());
+        let (start, mut queue) = (Timestamp::from_micros(1_000_000), RunQueueSamples::default());
         assert_eq!(queue.mean(start), None);
         for second in 0..20_u64 {
             queue.push(start.after(Duration::from_secs(second)), if second < 15 { 0 } else { 4 });

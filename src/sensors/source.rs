@@ -54,7 +54,7 @@ pub struct ReadContext<'a> {
     /// The latest mount table.
     pub mounts: &'a MountTable,
     /// How many files may stay open.
-    pub budget: &'a OpenFileLimit,
+    pub open_file_limit: &'a OpenFileLimit,
     /// If false, only files that are already open are read.
     pub may_block: bool,
 }
@@ -75,7 +75,7 @@ pub(super) enum FileBackingKind {
 pub(super) struct CachedFile {
     path: PathBuf,
     is_optional: bool,
-    backing: Option<FileBackingKind>,
+    backing_kind: Option<FileBackingKind>,
     open_file: Option<(File, Arc<()>)>,
     missing_since: Option<Timestamp>,
 }
@@ -83,7 +83,7 @@ pub(super) struct CachedFile {
 impl CachedFile {
     /// A file that every host should have. If it is missing, every read tries again.
     pub fn required(path: PathBuf) -> Self {
-        Self { path, is_optional: false, backing: None, open_file: None, missing_since: None }
+        Self { path, is_optional: false, backing_kind: None, open_file: None, missing_since: None }
     }
 
     /// A file that many hosts lack. If it is missing, it is tried again after [`MISSING_FILE_RETRY_DELAY`].
@@ -96,8 +96,8 @@ impl CachedFile {
     }
 
     /// `None` unless the last access succeeded.
-    pub fn backing(&self) -> Option<FileBackingKind> {
-        self.backing
+    pub fn backing_kind(&self) -> Option<FileBackingKind> {
+        self.backing_kind
     }
 
     /// The descriptor, if it is kept open.
@@ -161,23 +161,24 @@ impl CachedFile {
     }
 
     fn open_and_read<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> io::Result<T> {
-        let known_backing =
-            self.backing.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(FileBackingKind::Fuse));
-        if known_backing == Some(FileBackingKind::Fuse) {
+        let known_backing_kind =
+            self.backing_kind.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(FileBackingKind::Fuse));
+        if known_backing_kind == Some(FileBackingKind::Fuse) {
             fuse::wait_for_read_by_child(&self.path);
         }
         let file = File::open(&self.path)?;
         let value = read(&file)?;
-        self.backing = known_backing.or_else(|| backing_of(&file));
-        if self.backing == Some(FileBackingKind::Kernel) {
+        self.backing_kind = known_backing_kind.or_else(|| detect_backing_kind(&file));
+        if self.backing_kind == Some(FileBackingKind::Kernel) {
             // A symbolic link to a kernel file can be replaced like any stored file.
-            self.open_file = cx.budget.permit().filter(|_| !self.path.is_symlink()).map(|permit| (file, permit));
+            self.open_file =
+                cx.open_file_limit.permit().filter(|_| !self.path.is_symlink()).map(|permit| (file, permit));
         }
         Ok(value)
     }
 }
 
-fn backing_of(file: &File) -> Option<FileBackingKind> {
+fn detect_backing_kind(file: &File) -> Option<FileBackingKind> {
     Some(match fstatfs(file).ok()?.filesystem_type() {
         statfs::PROC_SUPER_MAGIC | statfs::SYSFS_MAGIC | statfs::CGROUP_SUPER_MAGIC | statfs::CGROUP2_SUPER_MAGIC => {
             FileBackingKind::Kernel

@@ -15,7 +15,12 @@ use crate::model::Timestamp;
 /// Calls `read` with a context for the given second.
 pub(super) fn with_read_context<T>(second: u64, read: impl FnOnce(&ReadContext<'_>) -> T) -> T {
     let now = Timestamp::from_micros(1).after(Duration::from_secs(second));
-    read(&ReadContext { now, mounts: &mounts::MountTable::default(), budget: &OpenFileLimit::new(32), may_block: true })
+    read(&ReadContext {
+        now,
+        mounts: &mounts::MountTable::default(),
+        open_file_limit: &OpenFileLimit::new(32),
+        may_block: true,
+    })
 }
 
 #[track_caller]
@@ -81,18 +86,18 @@ fn missing_or_invalid_metric_is_unknown_not_zero() {
 }
 
 #[test]
-fn estimates_memory_without_mem_available() {
+fn available_memory_is_estimated_if_kernel_omits_it() {
     let wsl_1 = "MemTotal: 16777216 kB\nMemFree: 2034224 kB\nBuffers: 34032 kB\nCached: 188576 kB\nSwapCached: 0 kB\nShmem: 17720 kB\nSReclaimable: 6744 kB\n";
     let kernel_3_10 = "MemTotal: 16777216 kB\nMemFree: 1000000 kB\nBuffers: 200000 kB\nCached: 11000000 kB\n";
     // The estimate is capped by the total, and works without the cache fields.
     let oversized = "MemTotal: 4194304 kB\nMemFree: 4000000 kB\nCached: 4000000 kB\n";
-    let bare = "MemTotal: 4194304 kB\nMemFree: 1048576 kB\n";
+    let without_cache_fields = "MemTotal: 4194304 kB\nMemFree: 1048576 kB\n";
     let with_mem_available = "MemTotal: 4194304 kB\nMemFree: 1 kB\nMemAvailable: 2097152 kB\nCached: 4000000 kB\n";
     let rows = [
         (wsl_1, 16_384, 2_256_832 >> 10),
         (kernel_3_10, 16_384, 12_200_000 >> 10),
         (oversized, 4_096, 4_096),
-        (bare, 4_096, 1_024),
+        (without_cache_fields, 4_096, 1_024),
         (with_mem_available, 4_096, 2_048),
     ];
     for (text, total, available) in rows {
@@ -250,10 +255,10 @@ fn added_changed_and_removed_cgroup_limits_are_detected() {
 
 #[test]
 fn open_file_count_stays_within_limit() {
-    let budget = OpenFileLimit::new(1);
+    let open_file_limit = OpenFileLimit::new(1);
     let open = || {
         let mut file = source::CachedFile::required("/proc/version".into());
-        let text = with_read_context(0, |cx| file.read_text(&ReadContext { budget: &budget, ..*cx }));
+        let text = with_read_context(0, |cx| file.read_text(&ReadContext { open_file_limit: &open_file_limit, ..*cx }));
         assert_eq!(text, machine::read(file.path()));
         file
     };

@@ -16,7 +16,7 @@ pub use super::table::{EncodedRow, RowWithCurrentValues};
 use super::{claim, first_release, hold, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::reservation::{GpuProcess, Hold, HoldAnswer, SubscriptionTopic};
+use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest, SubscriptionTopic};
 
 /// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;
@@ -45,7 +45,7 @@ pub enum Request {
     /// Queries the history.
     History(HistoryQuery),
     /// Takes over, renews or restores a reservation on this host.
-    Hold(Hold),
+    Hold(HoldReservationRequest),
     /// Ends the reservation with this request number.
     Release(u64),
     /// Asks for one [`Reply::Ack`] now and one for each later event.
@@ -111,7 +111,7 @@ pub enum Reply {
     /// To [`Request::History`].
     History(Box<HistoryReply>),
     /// To [`Request::Hold`].
-    Held(HoldAnswer),
+    Held(HoldReservationAnswer),
     /// To [`Request::GpuProcesses`].
     GpuProcesses(Vec<GpuProcess>),
     /// The request was not understood or not granted.
@@ -120,7 +120,7 @@ pub enum Reply {
 
 /// If the refusal of a drain request starts with this text, the change took effect but could not be saved, and a
 /// restart will undo it. Released clients match the text, so it is part of the protocol.
-pub const NOT_REMEMBERED: &str = "it is so until the daemon ends, and not remembered";
+pub const DRAIN_NOT_SAVED_MESSAGE: &str = "it is so until the daemon ends, and not remembered";
 
 /// An error while decoding a request or reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -155,19 +155,19 @@ impl From<CborError> for FrameError {
 mod request {
     pub const HOSTS: u64 = 0;
     pub const STATUS: u64 = 1;
-    pub const PLACE: u64 = 2;
-    pub const CHECKUP: u64 = 3;
+    pub const RECORD_PLACEMENTS: u64 = 2;
+    pub const DIAGNOSTICS: u64 = 3;
     pub const SUBMIT_FACTS: u64 = 4;
     pub const DRAIN: u64 = 5;
     pub const UNDRAIN: u64 = 6;
-    pub const CLAIM: u64 = 7;
+    pub const REQUEST_RESERVATION: u64 = 7;
     pub const HOST_HISTORY: u64 = 8;
     pub const HISTORY_SNAPSHOT: u64 = 9;
     pub const EVENTS: u64 = 10;
-    pub const HOLD: u64 = 16;
-    pub const RELEASE: u64 = 17;
-    pub const SUBSCRIBE_SAMPLE: u64 = 18;
-    pub const SUBSCRIBE_WAITER: u64 = 19;
+    pub const HOLD_RESERVATION: u64 = 16;
+    pub const RELEASE_RESERVATION: u64 = 17;
+    pub const SUBSCRIBE_GPU_SAMPLE_REQUESTS: u64 = 18;
+    pub const SUBSCRIBE_QUEUE_WAKE_UPS: u64 = 19;
     pub const SUBMIT_GPU_PROCESSES: u64 = 20;
     pub const GPU_PROCESSES: u64 = 21;
 }
@@ -177,12 +177,12 @@ mod reply {
     pub const REFUSED: u64 = 0;
     pub const HOSTS: u64 = 1;
     pub const STATUS: u64 = 2;
-    pub const PLACED: u64 = 3;
-    pub const CHECKUP: u64 = 4;
+    pub const PLACEMENTS_RECORDED: u64 = 3;
+    pub const DIAGNOSTICS: u64 = 4;
     pub const ACK: u64 = 5;
-    pub const CLAIMED: u64 = 6;
+    pub const RESERVATION_ANSWER: u64 = 6;
     pub const HISTORY: u64 = 7;
-    pub const HELD: u64 = 16;
+    pub const HOLD_RESERVATION_ANSWER: u64 = 16;
     pub const GPU_PROCESSES: u64 = 17;
 }
 
@@ -207,20 +207,22 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
     match request {
         Request::Hosts => frame(0, request::HOSTS, |_| {}),
         Request::Status => frame(0, request::STATUS, |_| {}),
-        Request::Checkup => frame(0, request::CHECKUP, |_| {}),
+        Request::Checkup => frame(0, request::DIAGNOSTICS, |_| {}),
         Request::SubmitFacts(facts) => frame(1, request::SUBMIT_FACTS, |out| table::write_optional_facts(out, facts)),
         Request::Hold(hold_request) => {
-            frame(hold::HOLD_FIELD_COUNT, request::HOLD, |out| hold::write(out, hold_request))
+            frame(hold::HOLD_REQUEST_FIELD_COUNT, request::HOLD_RESERVATION, |out| hold::write(out, hold_request))
         }
-        Request::Release(number) => frame(1, request::RELEASE, |out| out.uint(*number)),
-        Request::Subscribe(SubscriptionTopic::Sample) => frame(0, request::SUBSCRIBE_SAMPLE, |_| {}),
-        Request::Subscribe(SubscriptionTopic::Waiter(id)) => frame(1, request::SUBSCRIBE_WAITER, |out| out.uint(*id)),
+        Request::Release(number) => frame(1, request::RELEASE_RESERVATION, |out| out.uint(*number)),
+        Request::Subscribe(SubscriptionTopic::Sample) => frame(0, request::SUBSCRIBE_GPU_SAMPLE_REQUESTS, |_| {}),
+        Request::Subscribe(SubscriptionTopic::Waiter(id)) => {
+            frame(1, request::SUBSCRIBE_QUEUE_WAKE_UPS, |out| out.uint(*id))
+        }
         Request::SubmitGpuProcesses(processes) => {
             frame(1, request::SUBMIT_GPU_PROCESSES, |out| hold::write_processes(out, processes))
         }
         Request::GpuProcesses => frame(0, request::GPU_PROCESSES, |_| {}),
         Request::Drain(None) => frame(0, request::UNDRAIN, |_| {}),
-        Request::Claim(host, claim_request) => frame(5, request::CLAIM, |out| {
+        Request::Claim(host, claim_request) => frame(5, request::REQUEST_RESERVATION, |out| {
             out.id(*host);
             claim::write(out, claim_request);
         }),
@@ -241,11 +243,11 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
                 }
             })
         }
-        Request::Place(placements) => frame(1, request::PLACE, |out| {
+        Request::Place(placements) => frame(1, request::RECORD_PLACEMENTS, |out| {
             let placements = &placements[..placements.len().min(PLACEMENTS_MAX)];
-            out.array(placements.len());
+            out.array_header(placements.len());
             for placement in placements {
-                out.array(2);
+                out.array_header(2);
                 out.id(placement.id);
                 out.uint(placement.count);
             }
@@ -262,23 +264,23 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
     match kind {
         request::HOSTS => fields.read(0, |_| Ok(Request::Hosts)),
         request::STATUS => fields.read(0, |_| Ok(Request::Status)),
-        request::CHECKUP => fields.read(0, |_| Ok(Request::Checkup)),
+        request::DIAGNOSTICS => fields.read(0, |_| Ok(Request::Checkup)),
         request::SUBMIT_FACTS => fields.read(1, |reader| Ok(Request::SubmitFacts(table::read_optional_facts(reader)?))),
-        request::HOLD => fields.read(hold::HOLD_FIELD_COUNT, hold::read).map(Request::Hold),
-        request::RELEASE => fields.read(1, |reader| reader.uint()).map(Request::Release),
-        request::SUBSCRIBE_SAMPLE => fields.read(0, |_| Ok(Request::Subscribe(SubscriptionTopic::Sample))),
-        request::SUBSCRIBE_WAITER => {
+        request::HOLD_RESERVATION => fields.read(hold::HOLD_REQUEST_FIELD_COUNT, hold::read).map(Request::Hold),
+        request::RELEASE_RESERVATION => fields.read(1, |reader| reader.uint()).map(Request::Release),
+        request::SUBSCRIBE_GPU_SAMPLE_REQUESTS => fields.read(0, |_| Ok(Request::Subscribe(SubscriptionTopic::Sample))),
+        request::SUBSCRIBE_QUEUE_WAKE_UPS => {
             fields.read(1, |reader| Ok(Request::Subscribe(SubscriptionTopic::Waiter(reader.uint()?))))
         }
         request::SUBMIT_GPU_PROCESSES => fields.read(1, hold::read_processes).map(Request::SubmitGpuProcesses),
         request::GPU_PROCESSES => fields.read(0, |_| Ok(Request::GpuProcesses)),
         request::UNDRAIN => fields.read(0, |_| Ok(Request::Drain(None))),
-        request::CLAIM => fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?))),
+        request::REQUEST_RESERVATION => fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?))),
         request::HOST_HISTORY => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Host(reader.name()?)))),
         request::HISTORY_SNAPSHOT => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Then(reader.uint()?)))),
         request::EVENTS => fields.read(0, |_| Ok(Request::History(HistoryQuery::Events))),
         request::DRAIN => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
-        request::PLACE => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
+        request::RECORD_PLACEMENTS => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
         kind => Err(FrameError::UnknownKind(kind)),
     }
 }
@@ -291,14 +293,16 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::Hosts(hosts) => {
             frame(table::TABLE_FIELD_COUNT, reply::HOSTS, |out| table::write(out, hosts, table::write_row))
         }
-        Reply::Status(status) => frame(1, reply::STATUS, |out| out.object(status)),
-        Reply::Placed => frame(0, reply::PLACED, |_| {}),
-        Reply::Held(answer) => frame(hold::ANSWER_FIELD_COUNT, reply::HELD, |out| hold::write_answer(out, *answer)),
+        Reply::Status(status) => frame(1, reply::STATUS, |out| out.serde_value(status)),
+        Reply::Placed => frame(0, reply::PLACEMENTS_RECORDED, |_| {}),
+        Reply::Held(answer) => {
+            frame(hold::ANSWER_FIELD_COUNT, reply::HOLD_RESERVATION_ANSWER, |out| hold::write_answer(out, *answer))
+        }
         Reply::GpuProcesses(processes) => frame(1, reply::GPU_PROCESSES, |out| hold::write_processes(out, processes)),
         Reply::Ack => frame(0, reply::ACK, |_| {}),
-        Reply::Claimed(answer) => frame(2, reply::CLAIMED, |out| claim::write_answer(out, *answer)),
-        Reply::History(history) => frame(1, reply::HISTORY, |out| out.object(history)),
-        Reply::Checkup(checkup) => frame(1, reply::CHECKUP, |out| out.object(checkup)),
+        Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER, |out| claim::write_answer(out, *answer)),
+        Reply::History(history) => frame(1, reply::HISTORY, |out| out.serde_value(history)),
+        Reply::Checkup(checkup) => frame(1, reply::DIAGNOSTICS, |out| out.serde_value(checkup)),
     }
 }
 
@@ -326,19 +330,19 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::STATUS if fields.reader.clone().text().is_ok() => {
             fields.read(first_release::STATUS_FIELD_COUNT, first_release::read_status).map(Box::new).map(Reply::Status)
         }
-        reply::CHECKUP if fields.reader.is_bool() => fields
-            .read(first_release::CHECKUP_FIELD_COUNT, first_release::read_checkup)
+        reply::DIAGNOSTICS if fields.reader.is_bool() => fields
+            .read(first_release::DIAGNOSTICS_FIELD_COUNT, first_release::read_diagnostics)
             .map(Box::new)
             .map(Reply::Checkup),
         reply::HOSTS => fields.read(table::TABLE_FIELD_COUNT, |reader| Ok(Reply::Hosts(table::read(reader)?))),
-        reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.object()?))),
-        reply::PLACED => fields.read(0, |_| Ok(Reply::Placed)),
-        reply::HELD => fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held),
+        reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.serde_value()?))),
+        reply::PLACEMENTS_RECORDED => fields.read(0, |_| Ok(Reply::Placed)),
+        reply::HOLD_RESERVATION_ANSWER => fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held),
         reply::GPU_PROCESSES => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
         reply::ACK => fields.read(0, |_| Ok(Reply::Ack)),
-        reply::CLAIMED => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
-        reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.object()?))),
-        reply::CHECKUP => fields.read(1, |reader| Ok(Reply::Checkup(reader.object()?))),
+        reply::RESERVATION_ANSWER => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
+        reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),
+        reply::DIAGNOSTICS => fields.read(1, |reader| Ok(Reply::Checkup(reader.serde_value()?))),
         kind => Err(FrameError::UnknownKind(kind)),
     }
 }
@@ -349,8 +353,8 @@ fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
 
 /// Writes the frame into `out`.
 fn encode_frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
-    out.raw(&[0; FRAME_HEADER_LEN]);
-    out.array(2 + fields);
+    out.append_raw_bytes(&[0; FRAME_HEADER_LEN]);
+    out.array_header(2 + fields);
     out.uint(CLIENT_VERSION);
     out.uint(kind);
     write(&mut out);
@@ -373,8 +377,8 @@ impl<'a> FrameFieldReader<'a> {
         known_field_count: usize,
         read: impl FnOnce(&mut Reader<'a>) -> Result<T, CborError>,
     ) -> Result<T, FrameError> {
-        let value = self.reader.fields(self.count, known_field_count, read)?;
-        self.reader.finish()?;
+        let value = self.reader.extensible_array_elements(self.count, known_field_count, read)?;
+        self.reader.expect_end()?;
         Ok(value)
     }
 }
@@ -382,7 +386,7 @@ impl<'a> FrameFieldReader<'a> {
 /// The type and fields of a body, if it has our version.
 fn parse_body_header(body: &[u8]) -> Result<(u64, FrameFieldReader<'_>), FrameError> {
     let mut reader = Reader::new(body);
-    let count = reader.array()?.checked_sub(2).ok_or(FrameError::Malformed)?;
+    let count = reader.array_header()?.checked_sub(2).ok_or(FrameError::Malformed)?;
     let version = reader.uint()?;
     if version != CLIENT_VERSION {
         return Err(FrameError::Version(version));
@@ -406,7 +410,7 @@ fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, CborError> {
 
 fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, CborError> {
     let read = |reader: &mut Reader<'_>| Ok(Placement { id: reader.id()?, count: reader.uint()? });
-    let placements = reader.list(PLACEMENTS_MAX, |reader| reader.extensible_array(2, read))?;
+    let placements = reader.bounded_list(PLACEMENTS_MAX, |reader| reader.extensible_array(2, read))?;
     check_unique(placements.iter().map(|placement| placement.id))?;
     Ok(placements)
 }
@@ -415,7 +419,7 @@ fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, CborError>
 mod tests {
     use super::super::datagram::check_metadata;
     use super::super::limits::{CORES_MAX, HOSTS_MAX, REPORT_MAX};
-    use super::super::samples::{self, hex, id};
+    use super::super::samples::{self, decode_hex, id};
     use super::*;
     use crate::facts::HostFacts;
     use crate::model::{HostMetadata, LABELS_MAX, OptionalFacts};
@@ -434,16 +438,16 @@ mod tests {
 
     #[track_caller]
     fn assert_rejected(body: &str, error: FrameError) {
-        assert_eq!(decode_request(&hex(body)), Err(error), "{body}");
+        assert_eq!(decode_request(&decode_hex(body)), Err(error), "{body}");
     }
 
     #[test]
     fn invalid_requests_give_specific_errors() {
         use FrameError::{Malformed, OutOfRange, UnknownKind, Version};
-        assert_eq!(decode_request(&hex("82 01 00")), Ok(Request::Hosts));
+        assert_eq!(decode_request(&decode_hex("82 01 00")), Ok(Request::Hosts));
         assert_rejected("82 02 00", Version(2));
         assert_rejected("82 18 63 f9 7e00", Version(99)); // the rest is ignored
-        assert_eq!(decode_request(&hex("82 01 03")), Ok(Request::Checkup));
+        assert_eq!(decode_request(&decode_hex("82 01 03")), Ok(Request::Checkup));
         assert_rejected("82 01 17", UnknownKind(23));
         assert_rejected("82 01 02", Malformed); // no placement list
         assert_rejected("82 01", Malformed);
@@ -462,10 +466,10 @@ mod tests {
     fn drain_reason_keeps_unicode() {
         let drain =
             |reason: &str| Request::Drain(Some(DrainOrder { by: "a".into(), reason: reason.into(), until: None }));
-        let body = hex("86 01 05 6161 624c3f 00 634cc3bc");
+        let body = decode_hex("86 01 05 6161 624c3f 00 634cc3bc");
         assert_eq!(encode_request(&drain("Lü"))[FRAME_HEADER_LEN..], body);
         assert_eq!(decode_request(&body), Ok(drain("Lü")));
-        assert_eq!(decode_request(&hex("86 01 05 6161 624c3f 00 6358c3bc")), Ok(drain("L?")));
+        assert_eq!(decode_request(&decode_hex("86 01 05 6161 624c3f 00 6358c3bc")), Ok(drain("L?")));
         let long = encode_request(&drain(&"ü".repeat(5_000)));
         assert_eq!(decode_request(&long[FRAME_HEADER_LEN..]), Ok(drain(&"ü".repeat(REASON_CHARS_MAX))));
     }
@@ -477,8 +481,9 @@ mod tests {
         assert!(frame.len() - FRAME_HEADER_LEN <= REQUEST_MAX, "{} bytes", frame.len());
         assert_eq!(decode_request(&frame[FRAME_HEADER_LEN..]), Ok(Request::Place(placements(300))));
         // 301 placements, from an encoder that ignores the limit.
-        let mut list = hex("83 01 02 99 012d");
-        (0..301u16).for_each(|host| list.extend([hex("82 46 00000000"), host.to_be_bytes().into(), vec![1]].concat()));
+        let mut list = decode_hex("83 01 02 99 012d");
+        (0..301u16)
+            .for_each(|host| list.extend([decode_hex("82 46 00000000"), host.to_be_bytes().into(), vec![1]].concat()));
         assert_eq!(decode_request(&list), Err(FrameError::OutOfRange));
     }
 
@@ -580,7 +585,7 @@ mod tests {
             })
         };
         let row = encode_reply(&table(vec![host])).len() - encode_reply(&table(Vec::new())).len();
-        let spare = REPLY_MAX / HOSTS_MAX - row;
-        assert!(spare > 9, "{row} bytes a host");
+        let spare_bytes_per_host = REPLY_MAX / HOSTS_MAX - row;
+        assert!(spare_bytes_per_host > 9, "{row} bytes a host");
     }
 }

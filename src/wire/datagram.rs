@@ -35,26 +35,26 @@ impl From<CborError> for DecodeError {
 
 /// The wire codes of the message types. They are never reused.
 mod kind {
-    pub const HANDOVER: u64 = 0;
-    pub const BUNDLE: u64 = 1;
+    pub const RECORDS_TO_RELAY: u64 = 0;
+    pub const RECORD_BATCH: u64 = 1;
     pub const REQUESTED_RECORDS: u64 = 2;
     pub const REQUEST_REPORTS: u64 = 3;
     pub const METADATA_HASH: u64 = 4;
     pub const DIGESTS_MATCH: u64 = 5;
     pub const BUSY: u64 = 6;
-    pub const BUCKETS: u64 = 7;
+    pub const BUCKET_HASHES: u64 = 7;
     pub const REQUEST_METADATA_RANGE: u64 = 8;
     pub const REQUEST_METADATA: u64 = 9;
     pub const HEARTBEAT: u64 = 10;
     pub const PING: u64 = 11;
     pub const PONG: u64 = 12;
-    pub const INQUIRE: u64 = 13;
-    pub const PROBE_VERDICT: u64 = 14;
-    pub const YOUR_VERSION: u64 = 15;
+    pub const INDIRECT_PROBE_REQUEST: u64 = 13;
+    pub const INDIRECT_PROBE_RESULT: u64 = 14;
+    pub const RECEIVER_RECORD_VERSION: u64 = 15;
     /// [`super::super::notice`]
-    pub const NOTICE: u64 = 16;
-    pub const CLAIM: u64 = 17;
-    pub const CLAIMED: u64 = 18;
+    pub const HIGHEST_COUNTER_NOTICE: u64 = 16;
+    pub const RESERVATION_REQUEST: u64 = 17;
+    pub const RESERVATION_ANSWER: u64 = 18;
     pub const BACKFILL_REQUEST: u64 = 19;
     pub const BACKFILL_REPLY: u64 = 20;
 }
@@ -69,14 +69,14 @@ mod kind {
 pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
     match message {
         Message::Handover { bits, urgency, records } => {
-            let head = start_message(3, kind::HANDOVER, |out| {
+            let head = start_message(3, kind::RECORDS_TO_RELAY, |out| {
                 out.uint(*bits);
                 out.uint(urgency_code(*urgency));
             });
             encode_list(head, max, records, RECORD_LIST_FORMAT)
         }
         Message::Bundle { records } => {
-            encode_list(start_message(1, kind::BUNDLE, |_| {}), max, records, RECORD_LIST_FORMAT)
+            encode_list(start_message(1, kind::RECORD_BATCH, |_| {}), max, records, RECORD_LIST_FORMAT)
         }
         Message::Found { records } => {
             encode_list(start_message(1, kind::REQUESTED_RECORDS, |_| {}), max, records, RECORD_LIST_FORMAT)
@@ -88,39 +88,45 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
             encode_list(start_message(1, kind::REQUEST_METADATA, |_| {}), max, ids, ID_LIST_FORMAT)
         }
         Message::AskCards { from, to, known } => encode_range_requests(*from, *to, known, max),
-        Message::CardHash { hash, confirm } => encode_unsplit_message(2, kind::METADATA_HASH, |out| {
+        Message::CardHash { hash, confirm } => encode_as_single_datagram(2, kind::METADATA_HASH, |out| {
             out.uint(*hash);
             out.bool(*confirm);
         }),
-        Message::Agree => encode_unsplit_message(0, kind::DIGESTS_MATCH, |_| {}),
-        Message::Busy => encode_unsplit_message(0, kind::BUSY, |_| {}),
-        Message::Buckets { hashes } => encode_unsplit_message(1, kind::BUCKETS, |out| {
+        Message::Agree => encode_as_single_datagram(0, kind::DIGESTS_MATCH, |_| {}),
+        Message::Busy => encode_as_single_datagram(0, kind::BUSY, |_| {}),
+        Message::Buckets { hashes } => encode_as_single_datagram(1, kind::BUCKET_HASHES, |out| {
             let bytes: Vec<u8> = hashes.iter().flat_map(|hash| hash.to_be_bytes()).collect();
             out.bytes(&bytes);
         }),
-        Message::Heartbeat => encode_unsplit_message(0, kind::HEARTBEAT, |_| {}),
-        Message::Ping { token } => encode_unsplit_message(1, kind::PING, |out| out.uint(*token)),
-        Message::Pong { token } => encode_unsplit_message(1, kind::PONG, |out| out.uint(*token)),
-        Message::Inquire(inquiry) => encode_unsplit_message(3, kind::INQUIRE, |out| {
+        Message::Heartbeat => encode_as_single_datagram(0, kind::HEARTBEAT, |_| {}),
+        Message::Ping { token } => encode_as_single_datagram(1, kind::PING, |out| out.uint(*token)),
+        Message::Pong { token } => encode_as_single_datagram(1, kind::PONG, |out| out.uint(*token)),
+        Message::Inquire(inquiry) => encode_as_single_datagram(3, kind::INDIRECT_PROBE_REQUEST, |out| {
             out.uint(inquiry.token);
             out.id(inquiry.suspect);
             out.uint(inquiry.silence.as_hundredths());
         }),
-        Message::Answer { token, verdict } => encode_unsplit_message(2, kind::PROBE_VERDICT, |out| {
-            out.uint(*token);
-            out.uint(verdict_code(*verdict));
-        }),
-        Message::YourVersion { version } => encode_unsplit_message(2, kind::YOUR_VERSION, |out| out.version(*version)),
-        Message::Claim(request) => encode_unsplit_message(4, kind::CLAIM, |out| claim::write(out, request)),
-        Message::Claimed { request, answer } => encode_unsplit_message(3, kind::CLAIMED, |out| {
+        Message::Answer { token, verdict: probe_result } => {
+            encode_as_single_datagram(2, kind::INDIRECT_PROBE_RESULT, |out| {
+                out.uint(*token);
+                out.uint(probe_result_code(*probe_result));
+            })
+        }
+        Message::YourVersion { version } => {
+            encode_as_single_datagram(2, kind::RECEIVER_RECORD_VERSION, |out| out.version(*version))
+        }
+        Message::Claim(request) => {
+            encode_as_single_datagram(4, kind::RESERVATION_REQUEST, |out| claim::write(out, request))
+        }
+        Message::Claimed { request, answer } => encode_as_single_datagram(3, kind::RESERVATION_ANSWER, |out| {
             out.uint(*request);
             claim::write_answer(out, Some(*answer));
         }),
         Message::Past(BackfillMessage::Asked(bytes)) => {
-            encode_unsplit_message(1, kind::BACKFILL_REQUEST, |out| out.bytes(bytes))
+            encode_as_single_datagram(1, kind::BACKFILL_REQUEST, |out| out.bytes(bytes))
         }
         Message::Past(BackfillMessage::Told(bytes)) => {
-            encode_unsplit_message(1, kind::BACKFILL_REPLY, |out| out.bytes(bytes))
+            encode_as_single_datagram(1, kind::BACKFILL_REPLY, |out| out.bytes(bytes))
         }
     }
 }
@@ -131,41 +137,45 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         return Err(DecodeError::OutOfRange);
     }
     let mut reader = Reader::new(bytes);
-    let fields = reader.array()?.checked_sub(1).ok_or(DecodeError::Malformed)?;
+    let fields = reader.array_header()?.checked_sub(1).ok_or(DecodeError::Malformed)?;
     let kind: u64 = reader.uint()?;
     let reader = &mut reader;
     let message = match (kind, fields) {
-        (kind::HANDOVER, 3) => Message::Handover {
-            bits: read_bits(reader)?,
+        (kind::RECORDS_TO_RELAY, 3) => Message::Handover {
+            bits: read_group_prefix_bits(reader)?,
             urgency: read_urgency(reader)?,
             records: read_records(reader)?,
         },
-        (kind::BUNDLE, 1) => Message::Bundle { records: read_records(reader)? },
+        (kind::RECORD_BATCH, 1) => Message::Bundle { records: read_records(reader)? },
         (kind::REQUESTED_RECORDS, 1) => Message::Found { records: read_records(reader)? },
         (kind::REQUEST_REPORTS, 1) => Message::Look { known: read_known_version_set(reader)? },
         (kind::METADATA_HASH, 2) => Message::CardHash { hash: reader.uint()?, confirm: reader.bool()? },
         (kind::DIGESTS_MATCH, 0) => Message::Agree,
         (kind::BUSY, 0) => Message::Busy,
-        (kind::BUCKETS, 1) => Message::Buckets { hashes: read_bucket_hashes(reader)? },
+        (kind::BUCKET_HASHES, 1) => Message::Buckets { hashes: read_bucket_hashes(reader)? },
         (kind::REQUEST_METADATA_RANGE, 3) => read_range_request(reader)?,
         (kind::REQUEST_METADATA, 1) => Message::WantCards { ids: read_ids(reader)? },
         (kind::HEARTBEAT, 0) => Message::Heartbeat,
         (kind::PING, 1) => Message::Ping { token: reader.uint()? },
         (kind::PONG, 1) => Message::Pong { token: reader.uint()? },
-        (kind::INQUIRE, 3) => {
+        (kind::INDIRECT_PROBE_REQUEST, 3) => {
             let (token, suspect) = (reader.uint()?, reader.id()?);
             Message::Inquire(Inquiry { token, suspect, silence: Age::from_hundredths(reader.uint()?) })
         }
-        (kind::PROBE_VERDICT, 2) => Message::Answer { token: reader.uint()?, verdict: read_verdict(reader)? },
-        (kind::YOUR_VERSION, 2) => Message::YourVersion { version: reader.version()? },
-        (kind::CLAIM, 4) => Message::Claim(claim::read(reader)?),
-        (kind::CLAIMED, 3) => {
+        (kind::INDIRECT_PROBE_RESULT, 2) => {
+            Message::Answer { token: reader.uint()?, verdict: read_probe_result(reader)? }
+        }
+        (kind::RECEIVER_RECORD_VERSION, 2) => Message::YourVersion { version: reader.version()? },
+        (kind::RESERVATION_REQUEST, 4) => Message::Claim(claim::read(reader)?),
+        (kind::RESERVATION_ANSWER, 3) => {
             let request = reader.uint()?;
             Message::Claimed { request, answer: claim::read_answer(reader)?.ok_or(CborError::OutOfRange)? }
         }
         (kind::BACKFILL_REQUEST, 1) => Message::Past(BackfillMessage::Asked(reader.bytes()?.into())),
         (kind::BACKFILL_REPLY, 1) => Message::Past(BackfillMessage::Told(reader.bytes()?.into())),
-        (kind, _) if kind == kind::NOTICE || kind > kind::BACKFILL_REPLY => return Err(DecodeError::UnknownKind),
+        (kind, _) if kind == kind::HIGHEST_COUNTER_NOTICE || kind > kind::BACKFILL_REPLY => {
+            return Err(DecodeError::UnknownKind);
+        }
         _ => return Err(DecodeError::Malformed),
     };
     if !reader.is_empty() {
@@ -192,13 +202,13 @@ fn is_heartbeat_or_reports(message: &Message) -> bool {
 /// Writes the head of a message with `fields` fields, followed by those that `write` writes.
 fn start_message(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Writer {
     let mut out = Writer::with_capacity(super::split::RECORD_BUFFER_BYTES);
-    out.array(1 + fields);
+    out.array_header(1 + fields);
     out.uint(kind);
     write(&mut out);
     out
 }
 
-fn encode_unsplit_message(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<Vec<u8>> {
+fn encode_as_single_datagram(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<Vec<u8>> {
     vec![start_message(fields, kind, write).into_bytes()]
 }
 
@@ -245,7 +255,7 @@ fn next_id(id: NodeId) -> NodeId {
 }
 
 fn write_known_version(out: &mut Writer, known: &KnownVersion) {
-    out.array(3);
+    out.array_header(3);
     out.id(known.id);
     out.version(known.version);
 }
@@ -259,24 +269,24 @@ fn read_known_version(reader: &mut Reader<'_>) -> Result<KnownVersion, CborError
 // No list needs a limit of its own: each element is at least a byte, and PLAINTEXT_MAX bounds those.
 
 fn read_records(reader: &mut Reader<'_>) -> Result<Vec<Aged<Record>>, CborError> {
-    reader.list(PLAINTEXT_MAX, record::read)
+    reader.bounded_list(PLAINTEXT_MAX, record::read)
 }
 
 fn read_known_version_set(reader: &mut Reader<'_>) -> Result<Vec<KnownVersion>, CborError> {
-    let known = reader.list(PLAINTEXT_MAX, read_known_version)?;
+    let known = reader.bounded_list(PLAINTEXT_MAX, read_known_version)?;
     check_unique(known.iter().map(|known| known.id))?;
     Ok(known)
 }
 
 fn read_ids(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, CborError> {
-    let ids = reader.list(PLAINTEXT_MAX, Reader::id)?;
+    let ids = reader.bounded_list(PLAINTEXT_MAX, Reader::id)?;
     check_unique(ids.iter().copied())?;
     Ok(ids)
 }
 
 fn read_range_request(reader: &mut Reader<'_>) -> Result<Message, CborError> {
     let (from, to) = (reader.id()?, reader.id()?);
-    let known = reader.list(PLAINTEXT_MAX, read_known_version)?;
+    let known = reader.bounded_list(PLAINTEXT_MAX, read_known_version)?;
     let is_ascending = known.windows(2).all(|pair| pair[0].id < pair[1].id);
     let are_ids_in_range = known.iter().all(|known| (from..=to).contains(&known.id));
     if from <= to && is_ascending && are_ids_in_range {
@@ -286,7 +296,7 @@ fn read_range_request(reader: &mut Reader<'_>) -> Result<Message, CborError> {
     }
 }
 
-fn read_bits(reader: &mut Reader<'_>) -> Result<u8, CborError> {
+fn read_group_prefix_bits(reader: &mut Reader<'_>) -> Result<u8, CborError> {
     let bits = reader.uint()?;
     if bits <= GROUP_BITS_MAX { Ok(bits) } else { Err(CborError::OutOfRange) }
 }
@@ -315,14 +325,14 @@ fn read_urgency(reader: &mut Reader<'_>) -> Result<Urgency, CborError> {
     }
 }
 
-fn verdict_code(verdict: Verdict) -> u8 {
-    match verdict {
+fn probe_result_code(probe_result: Verdict) -> u8 {
+    match probe_result {
         Verdict::Alive => 0,
         Verdict::Silent => 1,
     }
 }
 
-fn read_verdict(reader: &mut Reader<'_>) -> Result<Verdict, CborError> {
+fn read_probe_result(reader: &mut Reader<'_>) -> Result<Verdict, CborError> {
     match reader.uint::<u64>()? {
         0 => Ok(Verdict::Alive),
         1 => Ok(Verdict::Silent),
@@ -335,7 +345,7 @@ mod tests {
     use super::super::limits::{
         ANNOUNCEMENT_MAX, DATAGRAM_MIN, METADATA_MAX, PLAINTEXT_MIN, REPORT_MAX, SEAL_OVERHEAD,
     };
-    use super::super::samples::{self, bundle, id, known_versions_for_ids};
+    use super::super::samples::{self, id, known_versions_for_ids, record_batch_message};
     use super::*;
     use crate::facts::{HostFacts, Load};
     use crate::model::{
@@ -344,15 +354,18 @@ mod tests {
 
     #[test]
     fn empty_message_encodes_to_one_datagram() {
-        for message in [bundle(Vec::new()), Message::Look { known: Vec::new() }, Message::WantCards { ids: Vec::new() }]
-        {
+        for message in [
+            record_batch_message(Vec::new()),
+            Message::Look { known: Vec::new() },
+            Message::WantCards { ids: Vec::new() },
+        ] {
             let plaintexts = encode(&message, PLAINTEXT_MIN);
             assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
         }
         // This holds even if all its records are omitted.
         let invalid = Report { quick: Body([0xff].into()), ..samples::report() };
-        let plaintexts = encode(&bundle(vec![Record::Report(invalid)]), PLAINTEXT_MIN);
-        assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(bundle(Vec::new()))));
+        let plaintexts = encode(&record_batch_message(vec![Record::Report(invalid)]), PLAINTEXT_MIN);
+        assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(record_batch_message(Vec::new()))));
     }
 
     #[test]
@@ -372,7 +385,7 @@ mod tests {
             let metadata = HostMetadata { id: endpoint.id(), endpoint, ..samples::metadata() };
             [Record::Card(Box::new(metadata)), Record::Report(Report { id: endpoint.id(), ..samples::report() })]
         };
-        let message = bundle((1..=40).flat_map(host_records).collect());
+        let message = record_batch_message((1..=40).flat_map(host_records).collect());
         let plaintexts = encode(&message, PLAINTEXT_MIN);
         for plaintext in &plaintexts {
             let Ok(Message::Bundle { records }) = decode(plaintext) else { panic!("expected a bundle") };
@@ -385,7 +398,7 @@ mod tests {
     #[test]
     fn records_of_one_host_split_when_too_large() {
         let unknown = |kind| UnknownRecord { kind, id: id(1), version: Version::MAX, body: Body(vec![0; 500].into()) };
-        let message = bundle((4..7).map(|kind| Record::Unknown(unknown(kind))).collect());
+        let message = record_batch_message((4..7).map(|kind| Record::Unknown(unknown(kind))).collect());
         let plaintexts = encode(&message, PLAINTEXT_MIN);
         assert_eq!(plaintexts.len(), 3);
     }
@@ -440,9 +453,9 @@ mod tests {
                 let aged = Aged { age: Age::default(), value: record.clone() };
                 let plaintext = encode(&Message::Bundle { records: vec![aged] }, PLAINTEXT_MAX).remove(0);
                 let mut reader = Reader::new(&plaintext);
-                (reader.array(), reader.uint::<u8>(), reader.array()).0.unwrap();
+                (reader.array_header(), reader.uint::<u8>(), reader.array_header()).0.unwrap();
                 if !reader.is_bytes() {
-                    (reader.array(), reader.uint::<u8>()).0.unwrap();
+                    (reader.array_header(), reader.uint::<u8>()).0.unwrap();
                 }
                 reader.bytes().unwrap().len() - 1
             };

@@ -12,7 +12,7 @@ use crate::model::{
 
 // Field counts of the two replies and of their nested arrays.
 pub(super) const STATUS_FIELD_COUNT: usize = 21;
-pub(super) const CHECKUP_FIELD_COUNT: usize = 12;
+pub(super) const DIAGNOSTICS_FIELD_COUNT: usize = 12;
 const HOST_STATE_FIELD_COUNT: usize = 5;
 const REJECT_ROW_FIELD_COUNT: usize = 3;
 const FILE_ROW_FIELD_COUNT: usize = 2;
@@ -26,21 +26,21 @@ const REJECT_REASONS_MAX: usize = 64;
 const REJECT_REASON_LEN_MAX: usize = 64;
 const PATH_MAX: usize = 4_096;
 const SEED_ENTRY_LEN_MAX: usize = 260;
-const CHECKUP_FINDINGS_MAX: usize = 1_000;
+const DIAGNOSTIC_FINDINGS_MAX: usize = 1_000;
 
 pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborError> {
     Ok(DaemonStatus {
         name: reader.name()?,
-        software: reader.software()?,
+        software: reader.software_version()?,
         pid: reader.uint()?,
         up_seconds: reader.uint()?,
         network: reader.plain_text(NETWORK_NAME_LEN_MAX)?.to_owned(),
         keyed: reader.bool()?,
         interval_hundredths: reader.uint()?,
         port: reader.port()?,
-        address: reader.any_address()?,
+        address: reader.unvalidated_address()?,
         hosts: reader.extensible_array(HOST_STATE_FIELD_COUNT, read_state_counts)?,
-        last_heard_hundredths: reader.optional()?,
+        last_heard_hundredths: reader.optional_uint()?,
         isolated: reader.bool()?,
         twin: reader.bool()?,
         lacking_first_key: reader.uint()?,
@@ -50,8 +50,9 @@ pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborE
         bytes_out: reader.uint()?,
         kernel_drops: reader.uint()?,
         send_errors: reader.uint()?,
-        rejects: reader
-            .list(REJECT_REASONS_MAX, |reader| reader.extensible_array(REJECT_ROW_FIELD_COUNT, read_reject_count))?,
+        rejects: reader.bounded_list(REJECT_REASONS_MAX, |reader| {
+            reader.extensible_array(REJECT_ROW_FIELD_COUNT, read_reject_count)
+        })?,
         // That release does not track these conditions.
         core_moved_hundredths: 0,
         hanging: Vec::new(),
@@ -75,11 +76,11 @@ fn read_reject_count(reader: &mut Reader<'_>) -> Result<RejectCount, CborError> 
     Ok(RejectCount {
         reason: reader.plain_text(REJECT_REASON_LEN_MAX)?.to_owned(),
         count: reader.uint()?,
-        last_sender: if reader.null() { None } else { Some(reader.any_address()?) },
+        last_sender: if reader.null() { None } else { Some(reader.unvalidated_address()?) },
     })
 }
 
-pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, CborError> {
+pub(super) fn read_diagnostics(reader: &mut Reader<'_>) -> Result<Checkup, CborError> {
     let read_file = |reader: &mut Reader<'_>| {
         reader.extensible_array(FILE_ROW_FIELD_COUNT, |reader| {
             Ok(FileInUse { path: read_path(reader)?, named: reader.bool()? })
@@ -92,13 +93,16 @@ pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, CborError
         valid_ips: read_file(reader)?,
         key: read_file(reader)?,
         proc_root: read_path(reader)?,
-        bound: if reader.null() { None } else { Some(reader.any_address()?) },
-        intervals: reader
-            .list(CHECKUP_FINDINGS_MAX, |reader| reader.extensible_array(INTERVAL_ROW_FIELD_COUNT, read_interval))?,
+        bound: if reader.null() { None } else { Some(reader.unvalidated_address()?) },
+        intervals: reader.bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| {
+            reader.extensible_array(INTERVAL_ROW_FIELD_COUNT, read_interval)
+        })?,
         examined_hundredths: reader.uint()?,
         is_over: reader.bool()?,
-        peers: reader.list(CHECKUP_FINDINGS_MAX, |reader| reader.extensible_array(PEER_ROW_FIELD_COUNT, read_peer))?,
-        seeds: reader.list(CHECKUP_FINDINGS_MAX, |reader| reader.extensible_array(SEED_ROW_FIELD_COUNT, read_seed))?,
+        peers: reader
+            .bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| reader.extensible_array(PEER_ROW_FIELD_COUNT, read_peer))?,
+        seeds: reader
+            .bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| reader.extensible_array(SEED_ROW_FIELD_COUNT, read_seed))?,
         given: ConfiguredProperties::default(),
     })
 }
@@ -115,7 +119,7 @@ fn read_interval(reader: &mut Reader<'_>) -> Result<IntervalInUse, CborError> {
 fn read_peer(reader: &mut Reader<'_>) -> Result<PeerFinding, CborError> {
     Ok(PeerFinding {
         name: reader.name()?,
-        address: reader.any_address()?,
+        address: reader.unvalidated_address()?,
         reach: read_variant(reader, &REACHABILITY_VARIANTS)?,
     })
 }

@@ -2,12 +2,12 @@
 
 use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::reservation::{GPU_PROCESSES_MAX, GpuProcess, Hold, HoldAnswer};
+use crate::model::reservation::{GPU_PROCESSES_MAX, GpuProcess, HoldReservationAnswer, HoldReservationRequest};
 
-pub(super) const HOLD_FIELD_COUNT: usize = 6;
+pub(super) const HOLD_REQUEST_FIELD_COUNT: usize = 6;
 pub(super) const ANSWER_FIELD_COUNT: usize = 3;
 
-pub(super) fn write(out: &mut Writer, hold: &Hold) {
+pub(super) fn write(out: &mut Writer, hold: &HoldReservationRequest) {
     out.id(hold.host);
     out.uint(hold.request);
     out.uint(hold.acceptable_gpus);
@@ -16,8 +16,8 @@ pub(super) fn write(out: &mut Writer, hold: &Hold) {
     out.uint(hold.age_seconds);
 }
 
-pub(super) fn read(reader: &mut Reader<'_>) -> Result<Hold, CborError> {
-    let hold = Hold {
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
+    let hold = HoldReservationRequest {
         host: reader.id()?,
         request: reader.uint()?,
         acceptable_gpus: reader.uint()?,
@@ -28,22 +28,22 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<Hold, CborError> {
     if (hold.acceptable_gpus | hold.running_on) < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
 }
 
-pub(super) fn write_answer(out: &mut Writer, answer: HoldAnswer) {
+pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
     let fields = match answer {
-        HoldAnswer::Held { devices, idle_seconds } => [0, devices, idle_seconds],
-        HoldAnswer::Settling => [1, 0, 0],
-        HoldAnswer::Unavailable => [2, 0, 0],
-        HoldAnswer::WrongDaemon => [3, 0, 0],
+        HoldReservationAnswer::Held { devices, idle_seconds } => [0, devices, idle_seconds],
+        HoldReservationAnswer::Settling => [1, 0, 0],
+        HoldReservationAnswer::Unavailable => [2, 0, 0],
+        HoldReservationAnswer::WrongDaemon => [3, 0, 0],
     };
     fields.into_iter().for_each(|field| out.uint(field));
 }
 
-pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldAnswer, CborError> {
+pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
     match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
-        [0, devices @ 1..Claim::JOB_SLOT, idle_seconds] => Ok(HoldAnswer::Held { devices, idle_seconds }),
-        [1, 0, 0] => Ok(HoldAnswer::Settling),
-        [2, 0, 0] => Ok(HoldAnswer::Unavailable),
-        [3, 0, 0] => Ok(HoldAnswer::WrongDaemon),
+        [0, devices @ 1..Claim::JOB_SLOT, idle_seconds] => Ok(HoldReservationAnswer::Held { devices, idle_seconds }),
+        [1, 0, 0] => Ok(HoldReservationAnswer::Settling),
+        [2, 0, 0] => Ok(HoldReservationAnswer::Unavailable),
+        [3, 0, 0] => Ok(HoldReservationAnswer::WrongDaemon),
         _ => Err(CborError::OutOfRange),
     }
 }
@@ -51,9 +51,9 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldAnswer, CborErr
 /// Writes only the first [`GPU_PROCESSES_MAX`].
 pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
     let processes = &processes[..processes.len().min(GPU_PROCESSES_MAX)];
-    out.array(processes.len());
+    out.array_header(processes.len());
     for process in processes {
-        out.array(3);
+        out.array_header(3);
         [process.pid, process.uid, process.gpu].into_iter().for_each(|field| out.uint(field));
     }
 }
@@ -61,7 +61,7 @@ pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
 pub(super) fn read_processes(reader: &mut Reader<'_>) -> Result<Vec<GpuProcess>, CborError> {
     let read =
         |reader: &mut Reader<'_>| Ok(GpuProcess { pid: reader.uint()?, uid: reader.uint()?, gpu: reader.uint()? });
-    reader.list(GPU_PROCESSES_MAX, |reader| reader.extensible_array(3, read))
+    reader.bounded_list(GPU_PROCESSES_MAX, |reader| reader.extensible_array(3, read))
 }
 
 #[cfg(test)]
@@ -70,31 +70,42 @@ mod tests {
     use crate::model::NodeId;
     use crate::model::reservation::SubscriptionTopic;
     use crate::wire::client::{Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
-    use crate::wire::samples::hex;
+    use crate::wire::samples::decode_hex;
 
     #[test]
     fn reservation_hold_frame_encoding_is_stable() {
-        let hold =
-            Hold { host: NodeId::from_u64(1), request: 2, acceptable_gpus: 7, count: 1, running_on: 4, age_seconds: 9 };
+        let hold = HoldReservationRequest {
+            host: NodeId::from_u64(1),
+            request: 2,
+            acceptable_gpus: 7,
+            count: 1,
+            running_on: 4,
+            age_seconds: 9,
+        };
         for (request, body) in [
             (Request::Hold(hold), "88 01 10 46 000000000001 02 07 01 04 09"),
             (Request::Release(2), "83 01 11 02"),
             (Request::Subscribe(SubscriptionTopic::Sample), "82 01 12"),
             (Request::Subscribe(SubscriptionTopic::Waiter(5)), "83 01 13 05"),
         ] {
-            assert_eq!(encode_request(&request)[4..], hex(body));
-            assert_eq!(decode_request(&hex(body)), Ok(request));
+            assert_eq!(encode_request(&request)[4..], decode_hex(body));
+            assert_eq!(decode_request(&decode_hex(body)), Ok(request));
         }
         for (answer, body) in [
-            (HoldAnswer::Held { devices: 4, idle_seconds: 3 }, "85 01 10 00 04 03"),
-            (HoldAnswer::Settling, "85 01 10 01 00 00"),
-            (HoldAnswer::Unavailable, "85 01 10 02 00 00"),
-            (HoldAnswer::WrongDaemon, "85 01 10 03 00 00"),
+            (HoldReservationAnswer::Held { devices: 4, idle_seconds: 3 }, "85 01 10 00 04 03"),
+            (HoldReservationAnswer::Settling, "85 01 10 01 00 00"),
+            (HoldReservationAnswer::Unavailable, "85 01 10 02 00 00"),
+            (HoldReservationAnswer::WrongDaemon, "85 01 10 03 00 00"),
         ] {
-            assert_eq!(encode_reply(&Reply::Held(answer))[4..], hex(body));
-            assert_eq!(decode_reply(&hex(body)), Ok(Reply::Held(answer)));
+            assert_eq!(encode_reply(&Reply::Held(answer))[4..], decode_hex(body));
+            assert_eq!(decode_reply(&decode_hex(body)), Ok(Reply::Held(answer)));
         }
-        assert!(decode_request(&encode_request(&Request::Hold(Hold { running_on: 1 << 16, ..hold }))[4..]).is_err());
+        assert!(
+            decode_request(
+                &encode_request(&Request::Hold(HoldReservationRequest { running_on: 1 << 16, ..hold }))[4..]
+            )
+            .is_err()
+        );
     }
 
     #[test]

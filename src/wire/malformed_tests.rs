@@ -2,7 +2,7 @@
 
 use super::datagram::{DecodeError, decode, encode};
 use super::limits::PLAINTEXT_MAX;
-use super::samples::{self, bundle, hex, id, known_versions_for_ids};
+use super::samples::{self, decode_hex, id, known_versions_for_ids, record_batch_message};
 use crate::model::{Age, Endpoint, HostMetadata, Message, Record, Urgency};
 
 #[track_caller]
@@ -17,7 +17,7 @@ fn assert_metadata_rejected(case: &str, change: impl Fn(&mut HostMetadata)) {
     let mut metadata = samples::metadata();
     change(&mut metadata);
     metadata.id = metadata.endpoint.id();
-    assert_rejected(&bundle(vec![Record::Card(Box::new(metadata))]), case);
+    assert_rejected(&record_batch_message(vec![Record::Card(Box::new(metadata))]), case);
 }
 
 #[test]
@@ -68,19 +68,19 @@ fn id_not_derived_from_endpoint_is_rejected() {
         Endpoint { address: [192, 0, 2, 8].into(), ..metadata.endpoint },
     ] {
         let forged = HostMetadata { endpoint, ..metadata.clone() };
-        assert_rejected(&bundle(vec![Record::Card(Box::new(forged))]), "another host's id");
+        assert_rejected(&record_batch_message(vec![Record::Card(Box::new(forged))]), "another host's id");
     }
 }
 
 #[track_caller]
 fn assert_decode_error(text: &str, error: DecodeError) {
-    assert_eq!(decode(&hex(text)), Err(error), "{text}");
+    assert_eq!(decode(&decode_hex(text)), Err(error), "{text}");
 }
 
 #[test]
 fn malformed_plaintexts_are_rejected() {
     use DecodeError::{Malformed, OutOfRange, UnknownKind};
-    assert_eq!(decode(&hex("82 0b 07")), Ok(Message::Ping { token: 7 }));
+    assert_eq!(decode(&decode_hex("82 0b 07")), Ok(Message::Ping { token: 7 }));
     assert_decode_error("", Malformed);
     assert_decode_error("80", Malformed);
     assert_decode_error("82 0b", Malformed); // cut off
@@ -105,8 +105,8 @@ fn malformed_plaintexts_are_rejected() {
 fn malformed_records_are_rejected() {
     use DecodeError::{Malformed, OutOfRange};
     // age 0, id 000000000001, version 1.2, metadata sequence 3, load 4, memory 5
-    assert!(decode(&hex("82 01 81 4d 00 46000000000001 01 02 03 04 05")).is_ok());
-    assert!(decode(&hex("82 01 81 4e 00 46000000000001 01 02 f5 03 04 05")).is_ok()); // refuses work
+    assert!(decode(&decode_hex("82 01 81 4d 00 46000000000001 01 02 03 04 05")).is_ok());
+    assert!(decode(&decode_hex("82 01 81 4e 00 46000000000001 01 02 f5 03 04 05")).is_ok()); // refuses work
     assert_decode_error("82 01 81 4e 00 46000000000001 01 02 f4 03 04 05", Malformed); // the flag is written but false
     assert_decode_error("82 01 81 51 00 46000000000001 44 01020304 02 03 04 05", OutOfRange); // a link of 4 bytes
     assert_decode_error("82 01 81 4b 00 46000000000001 01 02 f5", Malformed); // no metadata sequence
@@ -123,7 +123,8 @@ fn malformed_records_are_rejected() {
 #[test]
 fn unsafe_host_names_are_rejected() {
     let metadata = samples::metadata();
-    let plaintext = encode(&bundle(vec![Record::Card(Box::new(metadata.clone()))]), PLAINTEXT_MAX).remove(0);
+    let plaintext =
+        encode(&record_batch_message(vec![Record::Card(Box::new(metadata.clone()))]), PLAINTEXT_MAX).remove(0);
     let name = metadata.name.as_str().as_bytes();
     let offset = plaintext.windows(name.len()).position(|window| window == name).unwrap();
     for unsafe_name in ["-oProxyCommand=x", "a b", "a\n", "a\u{202e}b", "\u{1b}[31m", "a;b"] {
@@ -138,7 +139,7 @@ fn unsafe_host_names_are_rejected() {
 
 #[test]
 fn oversized_plaintext_is_rejected() {
-    let message = bundle(vec![Record::Report(samples::report()); 100]);
+    let message = record_batch_message(vec![Record::Report(samples::report()); 100]);
     let long = encode(&message, usize::MAX).remove(0);
     assert_eq!((long.len() > PLAINTEXT_MAX, decode(&long)), (true, Err(DecodeError::OutOfRange)));
 }

@@ -4,14 +4,14 @@
 use crate::model::cbor::{CborError, Reader, Writer};
 
 /// The type code, above those of gossip messages.
-const NOTICE_MESSAGE_KIND: u64 = 16;
+const COUNTER_NOTICE_MESSAGE_KIND: u64 = 16;
 
 /// Encodes a notice that `counter` is the highest that this host has accepted in the receiver's session.
 #[must_use]
 pub fn encode(counter: u32) -> Vec<u8> {
     let mut out = Writer::default();
-    out.array(2);
-    out.uint(NOTICE_MESSAGE_KIND);
+    out.array_header(2);
+    out.uint(COUNTER_NOTICE_MESSAGE_KIND);
     out.uint(counter);
     out.into_bytes()
 }
@@ -21,7 +21,7 @@ pub fn encode(counter: u32) -> Vec<u8> {
 pub fn decode(bytes: &[u8]) -> Option<u32> {
     let read = |reader: &mut Reader<'_>| -> Result<u32, CborError> {
         reader.expect_array(2)?;
-        if reader.uint::<u64>()? == NOTICE_MESSAGE_KIND { reader.uint() } else { Err(CborError::Malformed) }
+        if reader.uint::<u64>()? == COUNTER_NOTICE_MESSAGE_KIND { reader.uint() } else { Err(CborError::Malformed) }
     };
     let counter = read(&mut Reader::new(bytes)).ok()?;
     // Only the canonical encoding is accepted.
@@ -34,7 +34,7 @@ mod tests {
     use crate::wire::datagram::{self, DecodeError};
 
     #[test]
-    fn notice_round_trips_and_is_distinct_from_messages() {
+    fn counter_notice_round_trips_and_differs_from_gossip() {
         for counter in [0, 23, 24, 65_536, u32::MAX] {
             let bytes = encode(counter);
             assert_eq!(decode(&bytes), Some(counter));

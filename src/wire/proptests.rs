@@ -87,15 +87,15 @@ fn corrupt(mut bytes: Vec<u8>, corruptions: Vec<Corruption>) -> Vec<u8> {
 
 /// The memory that a message uses, including its own size and 16 bytes per allocation.
 fn memory_usage(message: &Message) -> usize {
-    let heap = |capacity: usize| if capacity == 0 { 0 } else { capacity + 16 };
+    let allocation_size = |capacity: usize| if capacity == 0 { 0 } else { capacity + 16 };
     // It stores two reference counts besides the bytes.
-    let body_size = |body: &Body| heap(16 + body.0.len());
+    let body_size = |body: &Body| allocation_size(16 + body.0.len());
     let metadata_size = |metadata: &HostMetadata| {
-        heap(size_of::<HostMetadata>())
-            + heap(metadata.name.as_str().len())
-            + heap(metadata.more_addresses.capacity() * size_of::<std::net::IpAddr>())
-            + heap(metadata.key_ids.capacity())
-            + heap(metadata.signed.as_ref().map_or(0, |_| size_of::<OriginProof>()))
+        allocation_size(size_of::<HostMetadata>())
+            + allocation_size(metadata.name.as_str().len())
+            + allocation_size(metadata.more_addresses.capacity() * size_of::<std::net::IpAddr>())
+            + allocation_size(metadata.key_ids.capacity())
+            + allocation_size(metadata.signed.as_ref().map_or(0, |_| size_of::<OriginProof>()))
             + body_size(&metadata.slow)
     };
     let record_size = |record: &Aged<Record>| match &record.value {
@@ -108,13 +108,14 @@ fn memory_usage(message: &Message) -> usize {
     size_of::<Message>()
         + match message {
             Message::Handover { records, .. } | Message::Bundle { records } | Message::Found { records } => {
-                heap(records.capacity() * size_of::<Aged<Record>>()) + records.iter().map(record_size).sum::<usize>()
+                allocation_size(records.capacity() * size_of::<Aged<Record>>())
+                    + records.iter().map(record_size).sum::<usize>()
             }
             Message::Look { known } | Message::AskCards { known, .. } => {
-                heap(known.capacity() * size_of::<KnownVersion>())
+                allocation_size(known.capacity() * size_of::<KnownVersion>())
             }
-            Message::WantCards { ids } => heap(ids.capacity() * size_of::<NodeId>()),
-            Message::Buckets { hashes } => heap(hashes.capacity() * size_of::<u32>()),
+            Message::WantCards { ids } => allocation_size(ids.capacity() * size_of::<NodeId>()),
+            Message::Buckets { hashes } => allocation_size(hashes.capacity() * size_of::<u32>()),
             Message::CardHash { .. }
             | Message::Agree
             | Message::Busy
@@ -135,9 +136,9 @@ fn memory_usage(message: &Message) -> usize {
 fn heartbeats_and_reports_have_one_valid_encoding() {
     let link = Some(ChainLink { link: [1; 7], mac: [2; 2] });
     let reports = [report(), Report { not_offered: true, ..report() }, Report { not_offered: true, link, ..report() }];
-    let Message::Bundle { records } = bundle(reports.map(Record::Report).into()) else { unreachable!() };
-    let handover = Message::Handover { bits: 2, urgency: Urgency::Routine, records: records.clone() };
-    for message in [Message::Heartbeat, Message::Bundle { records }, handover] {
+    let Message::Bundle { records } = record_batch_message(reports.map(Record::Report).into()) else { unreachable!() };
+    let relay_message = Message::Handover { bits: 2, urgency: Urgency::Routine, records: records.clone() };
+    for message in [Message::Heartbeat, Message::Bundle { records }, relay_message] {
         let original = encode(&message, PLAINTEXT_MAX).remove(0);
         for (position, byte) in (0..original.len()).flat_map(|position| (0..=u8::MAX).map(move |byte| (position, byte)))
         {
@@ -161,9 +162,9 @@ fn decoded_datagram_uses_at_most_64_kib() {
     small.slow = HostFacts { labels, ..HostFacts::default() }.encode_metadata();
     small.more_addresses = (1..=NETWORK_ADDRESSES_MAX as u8).map(|host| [10, 0, 0, host].into()).collect();
     for message in [
-        bundle(vec![report; 200]),
-        bundle((0..200).map(|host| Record::Unknown(empty(host))).collect()),
-        bundle(vec![Record::Card(Box::new(small)); 50]),
+        record_batch_message(vec![report; 200]),
+        record_batch_message((0..200).map(|host| Record::Unknown(empty(host))).collect()),
+        record_batch_message(vec![Record::Card(Box::new(small)); 50]),
         Message::Look {
             known: (0..200).map(|host| KnownVersion { id: id(host), version: Version::default() }).collect(),
         },

@@ -56,12 +56,12 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
             &unknown.body
         }
     };
-    content.raw(&tail.0);
-    if content.len() - age_len > max_len(kind) || Reader::new(&tail.0).remainder().is_err() {
+    content.append_raw_bytes(&tail.0);
+    if content.len() - age_len > max_len(kind) || Reader::new(&tail.0).remaining_items().is_err() {
         return;
     }
     if kind != REPORT_KIND {
-        out.array(2);
+        out.array_header(2);
         out.uint(kind);
     }
     out.bytes(content.as_bytes());
@@ -96,7 +96,7 @@ fn write_metadata<'a>(out: &mut Writer, metadata: &'a HostMetadata) -> &'a Body 
     out.bytes(&metadata.key_ids);
     out.uint(metadata.interval.as_hundredths());
     out.bool(metadata.collector);
-    out.array(metadata.more_addresses.len());
+    out.array_header(metadata.more_addresses.len());
     metadata.more_addresses.iter().for_each(|address| out.address(*address));
     &metadata.slow
 }
@@ -173,12 +173,12 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
         }
         METADATA_KIND => Record::Card(Box::new(read_metadata(id, content)?)),
         DEPARTURE_KIND => {
-            let (version, end) = (content.version()?, read_optional(&mut content)?);
+            let (version, end) = (content.version()?, read_optional_bytes(&mut content)?);
             Record::Departure(Departure { id, version, end, tail: read_body(content)? })
         }
         SUSPICION_KIND => {
             let (version, accuser) = (content.version()?, content.id()?);
-            let signature = read_optional(&mut content)?.map(Box::new);
+            let signature = read_optional_bytes(&mut content)?.map(Box::new);
             Record::Suspicion(Suspicion { id, version, by: accuser, signature, tail: read_body(content)? })
         }
         kind => Record::Unknown(UnknownRecord { kind, id, version: content.version()?, body: read_body(content)? }),
@@ -187,7 +187,7 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
 }
 
 /// Reads exactly this many bytes, or nothing.
-fn read_optional<const N: usize>(content: &mut Reader<'_>) -> Result<Option<[u8; N]>, CborError> {
+fn read_optional_bytes<const N: usize>(content: &mut Reader<'_>) -> Result<Option<[u8; N]>, CborError> {
     match content.bytes()? {
         [] => Ok(None),
         bytes => bytes.try_into().map(Some).map_err(|_| CborError::OutOfRange),
@@ -200,7 +200,7 @@ fn read_hash_chain_link(content: &mut Reader<'_>) -> Result<ChainLink, CborError
     Ok(ChainLink { link: *link, mac: mac.try_into().map_err(|_| CborError::OutOfRange)? })
 }
 
-fn read_origin_proof(content: &mut Reader<'_>) -> Result<OriginProof, CborError> {
+fn read_host_key_and_signature(content: &mut Reader<'_>) -> Result<OriginProof, CborError> {
     let bytes: &[u8; 107] = content.bytes()?.try_into().map_err(|_| CborError::OutOfRange)?;
     let mut signed = OriginProof { key: [0; 32], base: 0, anchor: [0; 7], signature: [0; 64] };
     signed.key.copy_from_slice(&bytes[..32]);
@@ -212,7 +212,7 @@ fn read_origin_proof(content: &mut Reader<'_>) -> Result<OriginProof, CborError>
 
 fn read_metadata(id: NodeId, mut content: Reader<'_>) -> Result<HostMetadata, CborError> {
     let version = content.version()?;
-    let signed = if content.is_bytes() { Some(Box::new(read_origin_proof(&mut content)?)) } else { None };
+    let signed = if content.is_bytes() { Some(Box::new(read_host_key_and_signature(&mut content)?)) } else { None };
     let name = content.name()?;
     let endpoint = Endpoint { address: content.address()?, port: content.port()?, salt: content.uint()? };
     let session = SessionId::new(content.uint()?).ok_or(CborError::OutOfRange)?;
@@ -224,7 +224,7 @@ fn read_metadata(id: NodeId, mut content: Reader<'_>) -> Result<HostMetadata, Cb
     let key_ids = content.bytes()?.to_vec();
     let interval: u32 = content.uint()?;
     let collector = content.bool()?;
-    let more_addresses = content.set(NETWORK_ADDRESSES_MAX, Reader::address)?;
+    let more_addresses = content.sorted_set(NETWORK_ADDRESSES_MAX, Reader::address)?;
     let is_valid_interval = (INTERVAL_MIN_HUNDREDTHS..=INTERVAL_MAX_HUNDREDTHS).contains(&interval);
     let has_duplicate_address = more_addresses.contains(&endpoint.address);
     if id != endpoint.id()
@@ -253,7 +253,7 @@ fn read_metadata(id: NodeId, mut content: Reader<'_>) -> Result<HostMetadata, Cb
 }
 
 fn read_body(mut content: Reader<'_>) -> Result<Body, CborError> {
-    content.remainder().map(|bytes| Body(bytes.into()))
+    content.remaining_items().map(|bytes| Body(bytes.into()))
 }
 
 #[cfg(test)]
@@ -294,7 +294,7 @@ mod tests {
     fn record_with_len(kind: u32, len: usize) -> Record {
         let (report, metadata) = (samples::report(), samples::metadata());
         let (id, version, accuser) = (report.id, report.version, metadata.id);
-        let with_tail = |tail: Body| match kind {
+        let record_with_body = |tail: Body| match kind {
             REPORT_KIND => Record::Report(Report { quick: tail, ..report.clone() }),
             METADATA_KIND => Record::Card(Box::new(HostMetadata { slow: tail, ..metadata.clone() })),
             DEPARTURE_KIND => Record::Departure(Departure { id, version, end: None, tail }),
@@ -302,8 +302,8 @@ mod tests {
             kind => Record::Unknown(UnknownRecord { kind, id, version, body: tail }),
         };
         // Measure it with a one-byte tail, then pad the tail.
-        let shortest = content_len(&with_tail(Body([0].into())));
-        with_tail(Body(vec![0; 1 + len - shortest].into()))
+        let shortest = content_len(&record_with_body(Body([0].into())));
+        record_with_body(Body(vec![0; 1 + len - shortest].into()))
     }
 
     fn content_len(record: &Record) -> usize {
@@ -330,7 +330,7 @@ mod tests {
         let mut longer = Writer::default();
         if kind != REPORT_KIND {
             list.expect_array(2).unwrap();
-            longer.array(2);
+            longer.array_header(2);
             longer.uint(list.uint::<u32>().unwrap());
         }
         longer.bytes(&[list.bytes().unwrap(), &[0]].concat());

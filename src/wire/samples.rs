@@ -11,7 +11,7 @@ use super::limits::{
     CORES_MAX, INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, METADATA_MAX, PLACEMENTS_MAX, PORT_MAX,
 };
 use crate::facts::{HostFacts, Load};
-pub(super) use crate::model::cbor::hex;
+pub(super) use crate::model::cbor::decode_hex;
 use crate::model::{
     Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
     DaemonStatus, Departure, Endpoint, FileInUse, HistoryQuery, HostMetadata, HostName, HostState, HostView, Inquiry,
@@ -304,25 +304,25 @@ fn claim_answers() -> impl Strategy<Value = ClaimAnswer> {
 }
 
 pub fn messages() -> impl Strategy<Value = Message> {
-    let handover = (0u8..=48, any::<bool>(), aged_records()).prop_map(|(bits, urgent, records)| {
+    let relay_messages = (0u8..=48, any::<bool>(), aged_records()).prop_map(|(bits, urgent, records)| {
         let urgency = if urgent { Urgency::Urgent } else { Urgency::Routine };
         Message::Handover { bits, urgency, records }
     });
-    let lists = prop_oneof![
+    let list_messages = prop_oneof![
         aged_records().prop_map(|records| Message::Bundle { records }),
         aged_records().prop_map(|records| Message::Found { records }),
         known_versions().prop_shuffle().prop_map(|known| Message::Look { known }),
         btree_set(ids(), 0..300).prop_map(|ids| Message::WantCards { ids: ids.into_iter().rev().collect() }),
         range_requests(),
     ];
-    let anti_entropy = prop_oneof![
+    let anti_entropy_messages = prop_oneof![
         (arbitrary_u64(), any::<bool>()).prop_map(|(hash, confirm)| Message::CardHash { hash, confirm }),
         Just(Message::Agree),
         Just(Message::Busy),
         vec(any::<u32>(), Message::BUCKETS).prop_map(|hashes| Message::Buckets { hashes }),
     ];
-    let verdict = prop_oneof![Just(Verdict::Alive), Just(Verdict::Silent)];
-    let control = prop_oneof![
+    let probe_result = prop_oneof![Just(Verdict::Alive), Just(Verdict::Silent)];
+    let control_messages = prop_oneof![
         Just(Message::Heartbeat),
         arbitrary_u32().prop_map(|token| Message::Ping { token }),
         arbitrary_u32().prop_map(|token| Message::Pong { token }),
@@ -331,7 +331,8 @@ pub fn messages() -> impl Strategy<Value = Message> {
             suspect,
             silence
         })),
-        (arbitrary_u32(), verdict).prop_map(|(token, verdict)| Message::Answer { token, verdict }),
+        (arbitrary_u32(), probe_result)
+            .prop_map(|(token, probe_result)| Message::Answer { token, verdict: probe_result }),
         versions().prop_map(|version| Message::YourVersion { version }),
         arbitrary_claim().prop_map(Message::Claim),
         (arbitrary_u64(), claim_answers()).prop_map(|(request, answer)| Message::Claimed { request, answer }),
@@ -340,7 +341,7 @@ pub fn messages() -> impl Strategy<Value = Message> {
             Message::Past(if is_request { BackfillMessage::Asked(bytes) } else { BackfillMessage::Told(bytes) })
         }),
     ];
-    prop_oneof![2 => handover, 5 => lists, 2 => anti_entropy, 3 => control]
+    prop_oneof![2 => relay_messages, 5 => list_messages, 2 => anti_entropy_messages, 3 => control_messages]
 }
 
 fn arbitrary_host_view() -> impl Strategy<Value = HostView> {
@@ -489,12 +490,12 @@ pub fn replies() -> impl Strategy<Value = Reply> {
         2 => hosts,
         1 => arbitrary_status().prop_map(|status| Reply::Status(Box::new(status))),
         1 => Just(Reply::Placed),
-        1 => arbitrary_checkup().prop_map(|checkup| Reply::Checkup(Box::new(checkup))),
+        1 => arbitrary_diagnostics().prop_map(|checkup| Reply::Checkup(Box::new(checkup))),
         1 => "[ -~]{0,80}".prop_map(Reply::Refused),
     ]
 }
 
-pub fn arbitrary_checkup() -> impl Strategy<Value = Checkup> {
+pub fn arbitrary_diagnostics() -> impl Strategy<Value = Checkup> {
     let file = || (vec(any::<u8>(), 0..40), any::<bool>());
     let files = (file(), file(), file(), file(), vec(any::<u8>(), 0..9), any::<bool>(), any::<bool>());
     let reach =
@@ -536,7 +537,7 @@ pub fn arbitrary_checkup() -> impl Strategy<Value = Checkup> {
 }
 
 /// A bundle of fresh records.
-pub fn bundle(values: Vec<Record>) -> Message {
+pub fn record_batch_message(values: Vec<Record>) -> Message {
     Message::Bundle { records: values.into_iter().map(|value| Aged { age: Age::default(), value }).collect() }
 }
 

@@ -34,14 +34,14 @@ pub(super) fn split<T>(items: &[T], max_len: usize, list_format: ListFormat<T>) 
     let mut splitter = ListSplitter {
         max_len,
         count: 0,
-        written: Writer::with_capacity(PART_BUFFER_BYTES),
+        current_part_bytes: Writer::with_capacity(PART_BUFFER_BYTES),
         processed_item_count: 0,
         parts: Vec::new(),
     };
     for group in items.chunk_by(list_format.keep_together) {
-        if !splitter.try_add(group, list_format.write) {
+        if !splitter.try_add_group(group, list_format.write) {
             for item in group {
-                if !splitter.try_add(slice::from_ref(item), list_format.write) {
+                if !splitter.try_add_group(slice::from_ref(item), list_format.write) {
                     splitter.processed_item_count += 1;
                 }
             }
@@ -55,7 +55,7 @@ struct ListSplitter {
     max_len: usize,
     /// The elements of the current part, and their bytes.
     count: usize,
-    written: Writer,
+    current_part_bytes: Writer,
     /// The number of items processed.
     processed_item_count: usize,
     parts: Vec<EncodedListPart>,
@@ -63,7 +63,7 @@ struct ListSplitter {
 
 impl ListSplitter {
     /// Adds all of `group` to one part. Returns false, adding nothing, if no part can hold it.
-    fn try_add<T>(&mut self, group: &[T], write: fn(&mut Writer, &T)) -> bool {
+    fn try_add_group<T>(&mut self, group: &[T], write: fn(&mut Writer, &T)) -> bool {
         let mut bytes = Writer::with_capacity(RECORD_BUFFER_BYTES);
         let mut count = 0;
         for item in group {
@@ -74,10 +74,10 @@ impl ListSplitter {
         if header_len(count) + bytes.len() > self.max_len {
             return false;
         }
-        if header_len(self.count + count) + self.written.len() + bytes.len() > self.max_len {
+        if header_len(self.count + count) + self.current_part_bytes.len() + bytes.len() > self.max_len {
             self.finish_part();
         }
-        self.written.raw(bytes.as_bytes());
+        self.current_part_bytes.append_raw_bytes(bytes.as_bytes());
         self.count += count;
         self.processed_item_count += group.len();
         true
@@ -85,11 +85,11 @@ impl ListSplitter {
 
     /// Ends the current part.
     fn finish_part(&mut self) {
-        let mut array = Writer::with_capacity(header_len(self.count) + self.written.len());
-        array.array(self.count);
-        array.raw(self.written.as_bytes());
+        let mut array = Writer::with_capacity(header_len(self.count) + self.current_part_bytes.len());
+        array.array_header(self.count);
+        array.append_raw_bytes(self.current_part_bytes.as_bytes());
         self.parts.push(EncodedListPart { end: self.processed_item_count, array: array.into_bytes() });
         self.count = 0;
-        self.written.clear();
+        self.current_part_bytes.clear();
     }
 }

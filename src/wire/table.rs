@@ -24,7 +24,7 @@ pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl F
     out.uint(table.interval_hundredths);
     out.bool(table.isolated);
     out.uint(table.up_seconds);
-    out.array(table.hosts.len());
+    out.array_header(table.hosts.len());
     table.hosts.iter().for_each(|host| write_row(out, host));
     write_blocked_operations(out, &table.hanging);
 }
@@ -46,7 +46,7 @@ fn read_hosts<'a>(
     let interval_hundredths = reader.uint()?;
     let isolated = reader.bool()?;
     let up_seconds = reader.uint()?;
-    let hosts = reader.list(HOSTS_MAX, read_host)?;
+    let hosts = reader.bounded_list(HOSTS_MAX, read_host)?;
     if hosts.windows(2).any(|pair| pair[0].id >= pair[1].id) {
         return Err(CborError::OutOfRange);
     }
@@ -55,9 +55,9 @@ fn read_hosts<'a>(
 
 fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
     let operations = &operations[..operations.len().min(BLOCKED_OPERATIONS_MAX)];
-    out.array(operations.len());
+    out.array_header(operations.len());
     for operation in operations {
-        out.array(BLOCKED_OPERATION_FIELD_COUNT);
+        out.array_header(BLOCKED_OPERATION_FIELD_COUNT);
         out.plain_text(&operation.what, BLOCKED_DESCRIPTION_MAX);
         out.uint(operation.since_hundredths);
     }
@@ -70,7 +70,7 @@ fn read_blocked_operations(reader: &mut Reader<'_>) -> Result<Vec<BlockedOperati
             since_hundredths: reader.uint()?,
         })
     };
-    reader.list(BLOCKED_OPERATIONS_MAX, |reader| reader.extensible_array(BLOCKED_OPERATION_FIELD_COUNT, read))
+    reader.bounded_list(BLOCKED_OPERATIONS_MAX, |reader| reader.extensible_array(BLOCKED_OPERATION_FIELD_COUNT, read))
 }
 
 /// A host's encoded row without its time-dependent values. It is encoded once and copied for each client.
@@ -99,29 +99,32 @@ impl EncodedRow {
     #[must_use]
     pub fn new(host: &HostView) -> Self {
         let mut out = Writer::default();
-        out.array(ROW_FIELD_COUNT);
+        out.array_header(ROW_FIELD_COUNT);
         out.id(host.id);
         out.text(host.name.as_str());
         let extra_addresses = host.addresses.iter().filter(|address| **address != host.address);
-        out.array(1 + extra_addresses.clone().count());
+        out.array_header(1 + extra_addresses.clone().count());
         out.address(host.address);
         extra_addresses.for_each(|address| out.address(*address));
         out.uint(host.port);
         out.uint(state_code(host.state));
-        let age = out.len();
-        out.optional(host.load1_hundredths);
-        let pending = out.len();
+        let age_offset = out.len();
+        out.optional_uint(host.load1_hundredths);
+        let pending_load_offset = out.len();
         out.cores(host.cores);
-        out.optional(host.memory_available_mib);
-        out.optional(host.memory_total_mib);
-        let uptime = out.len();
+        out.optional_uint(host.memory_available_mib);
+        out.optional_uint(host.memory_total_mib);
+        let uptime_offset = out.len();
         out.bool(host.collector);
         out.labels(&host.labels);
         out.text(&host.software);
         out.bool(host.not_offered);
         // Omit the array around each entry, so that a row is no longer than the metadata and report.
         write_optional_facts(&mut out, &host.further);
-        Self { bytes: out.into_bytes().into(), changing_field_offsets: [age, pending, uptime] }
+        Self {
+            bytes: out.into_bytes().into(),
+            changing_field_offsets: [age_offset, pending_load_offset, uptime_offset],
+        }
     }
 }
 
@@ -140,14 +143,15 @@ impl RowWithCurrentValues<'_> {
     }
 
     pub(super) fn write(&self, out: &mut Writer) {
-        let EncodedRow { bytes, changing_field_offsets: [age, pending, uptime] } = self.encoded;
-        out.raw(&bytes[..*age]);
+        let EncodedRow { bytes, changing_field_offsets: [age_offset, pending_load_offset, uptime_offset] } =
+            self.encoded;
+        out.append_raw_bytes(&bytes[..*age_offset]);
         out.uint(self.age_hundredths);
-        out.raw(&bytes[*age..*pending]);
+        out.append_raw_bytes(&bytes[*age_offset..*pending_load_offset]);
         out.uint(self.pending_hundredths);
-        out.raw(&bytes[*pending..*uptime]);
-        out.optional(self.uptime_seconds);
-        out.raw(&bytes[*uptime..]);
+        out.append_raw_bytes(&bytes[*pending_load_offset..*uptime_offset]);
+        out.optional_uint(self.uptime_seconds);
+        out.append_raw_bytes(&bytes[*uptime_offset..]);
     }
 }
 
@@ -166,7 +170,7 @@ fn read_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
 fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
     let id = reader.id()?;
     let name = reader.name()?;
-    let addresses = reader.list(1 + NETWORK_ADDRESSES_MAX, Reader::address)?;
+    let addresses = reader.bounded_list(1 + NETWORK_ADDRESSES_MAX, Reader::address)?;
     let address = *addresses.first().ok_or(CborError::Malformed)?;
     check_unique(addresses.iter())?;
     Ok(HostView {
@@ -177,22 +181,22 @@ fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
         port: reader.port()?,
         state: read_state(reader)?,
         age_hundredths: reader.uint()?,
-        load1_hundredths: reader.optional()?,
+        load1_hundredths: reader.optional_uint()?,
         pending_hundredths: reader.uint()?,
         cores: reader.cores()?,
-        memory_available_mib: reader.optional()?,
-        memory_total_mib: reader.optional()?,
-        uptime_seconds: reader.optional()?,
+        memory_available_mib: reader.optional_uint()?,
+        memory_total_mib: reader.optional_uint()?,
+        uptime_seconds: reader.optional_uint()?,
         collector: reader.bool()?,
-        labels: reader.list(LABELS_MAX, Reader::label)?,
-        software: reader.software()?,
+        labels: reader.bounded_list(LABELS_MAX, Reader::label)?,
+        software: reader.software_version()?,
         not_offered: false,
         further: OptionalFacts::default(),
     })
 }
 
 pub(super) fn write_optional_facts(out: &mut Writer, facts: &OptionalFacts) {
-    out.array(2 * facts.iter().len());
+    out.array_header(2 * facts.iter().len());
     for (number, bytes) in facts.iter() {
         out.uint(number);
         out.bytes(bytes);
@@ -200,7 +204,7 @@ pub(super) fn write_optional_facts(out: &mut Writer, facts: &OptionalFacts) {
 }
 
 pub(super) fn read_optional_facts(reader: &mut Reader<'_>) -> Result<OptionalFacts, CborError> {
-    let count = reader.array()?;
+    let count = reader.array_header()?;
     if count % 2 == 1 {
         return Err(CborError::Malformed);
     }

@@ -332,7 +332,7 @@ fn shell_arguments() -> String {
 const TICKET: usize = 3;
 
 #[test]
-fn job_client_writes_tickets_in_past_version_format() {
+fn job_launch_arguments_match_past_versions() {
     let parse = |text: &str| {
         let lines: Vec<&str> = text.lines().collect();
         let mut ticket: Value = serde_json::from_str(lines[TICKET]).unwrap();
@@ -346,7 +346,7 @@ fn job_client_writes_tickets_in_past_version_format() {
 }
 
 #[test]
-fn hold_command_accepts_job_tickets_of_past_versions() {
+fn hold_command_accepts_job_arguments_of_past_versions() {
     for release in fixture::releases_with_jobs() {
         let host = start_host(&SCENARIOS[1], "");
         let text = fixture::read(&release.join("hold-shell.txt"));

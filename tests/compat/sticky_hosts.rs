@@ -68,7 +68,7 @@ fn recorded() -> Vec<Vec<String>> {
 }
 
 #[test]
-fn connect_command_saves_host_in_past_version_format() {
+fn saved_host_file_format_matches_past_versions() {
     let host = start();
     let address = host.client().status().unwrap().address.to_string();
     for old in recorded() {

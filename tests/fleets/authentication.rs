@@ -51,7 +51,7 @@ fn check_no_effect(
             fleet.run(seconds(0.05));
             assert_eq!(fleet.missing_pairs(), 0, "{case}: {hosts} hosts, T = {interval} s, second {second}");
             for observer in 0..hosts {
-                let view = fleet.view(observer, id).expect("every host lists the victim");
+                let view = fleet.host_as_seen_by(observer, id).expect("every host lists the victim");
                 let row = (view.load1_hundredths, view.cores, view.name.as_str());
                 assert_eq!(
                     row,
@@ -125,7 +125,7 @@ fn forged_report_age_does_not_suppress_new_report() {
         fleet.set_load(VICTIM, load);
         let (changed_at, mut last_version) = (fleet.elapsed(), victim_records(&fleet).1.version);
         let is_outdated = |fleet: &Fleet, observer| {
-            fleet.view(observer, id).expect("every host lists the victim").load1_hundredths != Some(load)
+            fleet.host_as_seen_by(observer, id).expect("every host lists the victim").load1_hundredths != Some(load)
         };
         while (0..40).any(|observer| is_outdated(&fleet, observer)) {
             let (_, report) = victim_records(&fleet);
@@ -160,7 +160,7 @@ fn false_suspicions_do_not_exclude_live_hosts() {
     for (hosts, interval) in [(20, 1.0), (20, 20.0), (40, 5.0), (100, 20.0)] {
         check_no_effect(hosts, interval, 10.0, "suspicions", |fleet, _| {
             let others = fleet.live_hosts().filter(|host| *host != ATTACKER);
-            others.filter_map(|host| fleet.false_suspicion(ATTACKER, host)).map(fresh_record).collect()
+            others.filter_map(|host| fleet.forge_suspicion(ATTACKER, host)).map(fresh_record).collect()
         });
     }
 }
@@ -173,7 +173,7 @@ fn colluding_peers_cannot_get_live_host_excluded() {
             fleet
                 .live_hosts()
                 .filter(move |host| *host != attacker)
-                .filter_map(move |host| fleet.false_suspicion(attacker, host))
+                .filter_map(move |host| fleet.forge_suspicion(attacker, host))
         };
         attackers.into_iter().flat_map(accusations).map(fresh_record).collect()
     });
@@ -185,7 +185,7 @@ fn replayed_suspicion_has_no_effect() {
         let suspicion = OnceCell::new();
         check_no_effect(hosts, interval, 10.0, "an old suspicion", |fleet, _| {
             vec![fresh_record(
-                suspicion.get_or_init(|| fleet.false_suspicion(4, VICTIM).expect("both hosts are running")).clone(),
+                suspicion.get_or_init(|| fleet.forge_suspicion(4, VICTIM).expect("both hosts are running")).clone(),
             )]
         });
     }
@@ -253,8 +253,9 @@ fn lying_peer_cannot_keep_crashed_host_available() {
         fleet.forge_idle_reports(attacker).run_rounds(2);
         let id = fleet.id(victim);
         fleet.crash(victim).run(seconds(6.0));
-        let still_listing: Vec<usize> =
-            (1..victim).filter(|observer| fleet.view(*observer, id).is_some_and(|view| view.is_available())).collect();
+        let still_listing: Vec<usize> = (1..victim)
+            .filter(|observer| fleet.host_as_seen_by(*observer, id).is_some_and(|view| view.is_available()))
+            .collect();
         assert_eq!(still_listing, [0; 0], "{hosts} hosts, T = {interval} s");
     }
 }

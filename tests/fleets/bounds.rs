@@ -46,7 +46,7 @@ impl Attacker {
             .expect("the member is admitted");
         let sent_bytes = sealed.datagrams.iter().map(Vec::len).sum();
         for bytes in sealed.datagrams {
-            fleet.inject(Datagram { from: self.source, to: member.address, bytes });
+            fleet.inject_datagram(Datagram { from: self.source, to: member.address, bytes });
         }
         sent_bytes
     }
@@ -56,7 +56,7 @@ impl Attacker {
 fn exhaust_counters(fleet: &mut Fleet, victim_host: usize, receiver: usize) {
     let victim = fleet.member(victim_host).expect("the host is running");
     let mut attacker = Attacker::in_session(fleet, victim.session, SocketAddr::from(([10, 200, 0, 1], 1289)));
-    attacker.session.skip_to_counter(LAST_COUNTER);
+    attacker.session.advance_datagram_counter(LAST_COUNTER);
     attacker.send(fleet, receiver, &Message::Heartbeat);
 }
 
@@ -76,15 +76,20 @@ fn check_recovers_from_exhaustion(hosts: usize, interval: f64, label: &str, atta
     let case = format!("{label}, {hosts} hosts, T = {interval} s");
     fleet.run(seconds(10.0));
     let survey = fleet.survey(seconds(60.0_f64.max(8.0 * interval)), seconds(0.5));
-    assert_eq!((survey.missing, survey.dead), (0, 0), "{case}: of {} samples", survey.samples);
-    let before = fleet.rejects().get(&RejectReason::Replay).copied().unwrap_or_default();
+    assert_eq!(
+        (survey.unavailable_pair_count, survey.dead_pair_count),
+        (0, 0),
+        "{case}: of {} samples",
+        survey.sampled_pair_count
+    );
+    let before = fleet.rejected_datagram_counts().get(&RejectReason::Replay).copied().unwrap_or_default();
     fleet.run_rounds(2);
-    let rejected = fleet.rejects().get(&RejectReason::Replay).copied().unwrap_or_default() - before;
+    let rejected = fleet.rejected_datagram_counts().get(&RejectReason::Replay).copied().unwrap_or_default() - before;
     assert_eq!(rejected, 0, "{case}: datagrams are still rejected as replays");
 }
 
 #[test]
-fn host_recovers_from_exhausted_counter_in_10_seconds() {
+fn host_recovers_from_nonce_exhaustion_in_10_seconds() {
     for interval in [0.5, 5.0, 20.0] {
         let others = |fleet: &Fleet| (0..fleet.len()).filter(|receiver| *receiver != 3).collect::<Vec<_>>();
         check_recovers_from_exhaustion(10, interval, "one host", |fleet| {
@@ -119,7 +124,7 @@ fn session_renewal_is_rate_limited_under_attack() {
     }
     sessions.dedup();
     assert!((4..=13).contains(&sessions.len()), "{} sessions in a minute", sessions.len());
-    let notifications = fleet.rejects().get(&RejectReason::Overtaken).copied().unwrap_or_default();
+    let notifications = fleet.rejected_datagram_counts().get(&RejectReason::Overtaken).copied().unwrap_or_default();
     assert!(notifications >= 10, "notified {notifications} times");
 }
 
@@ -133,12 +138,12 @@ fn replayed_datagrams_cause_no_session_renewal() {
     // Wait until the captured counters have fallen below the replay windows.
     fleet.run(seconds(200.0));
     for datagram in captured.iter().cycle().take(3 * captured.len()) {
-        fleet.inject(datagram.clone());
+        fleet.inject_datagram(datagram.clone());
         fleet.run(seconds(0.001));
     }
     fleet.run(seconds(10.0));
     assert!((0..10).all(|host| fleet.member(host).unwrap().session == before[host]));
-    assert_eq!(fleet.rejects().get(&RejectReason::Overtaken), None);
+    assert_eq!(fleet.rejected_datagram_counts().get(&RejectReason::Overtaken), None);
     fleet.assert_converged();
 }
 
@@ -188,16 +193,17 @@ fn check_forged_metadata(
         let records = vec![forged_metadata(&fleet, victim_host, session)];
         let attacker_session = SessionId::new(0xbad0 + receiver as u64).unwrap();
         let mut attacker = Attacker::in_session(&fleet, attacker_session, source);
-        attacker.session.skip_to_counter(victim_host as u32);
+        attacker.session.advance_datagram_counter(victim_host as u32);
         attacker.send(&mut fleet, receiver, &Message::Bundle { records });
     }
     let case = format!("{label}, T = {interval} s");
     fleet.run(seconds(2.0));
     assert!(all_metadata_is_genuine(&fleet), "{case}: after 2 s");
-    let decrypt_failures = |fleet: &Fleet| fleet.rejects().get(&RejectReason::DoesNotOpen).copied().unwrap_or_default();
+    let decrypt_failures =
+        |fleet: &Fleet| fleet.rejected_datagram_counts().get(&RejectReason::DoesNotOpen).copied().unwrap_or_default();
     let before = decrypt_failures(&fleet);
     let survey = fleet.survey(seconds(60.0), seconds(1.0));
-    assert_eq!((survey.missing, survey.dead), (0, 0), "{case}");
+    assert_eq!((survey.unavailable_pair_count, survey.dead_pair_count), (0, 0), "{case}");
     assert_eq!(decrypt_failures(&fleet) - before, 0, "{case}: datagrams still fail to decrypt");
     assert!(all_metadata_is_genuine(&fleet), "{case}: after another minute");
 }
@@ -226,7 +232,7 @@ fn invented_hosts_at(endpoint: Endpoint, version: Version) -> Vec<Aged<Record>> 
 }
 
 #[test]
-fn returning_host_reclaims_address_from_fake_hosts() {
+fn host_rejoins_despite_forged_hosts_at_its_address() {
     for attack_continues in [false, true] {
         let mut fleet = converged_fleet(305, 10, 5.0, 0);
         let (endpoint, id) = (endpoint_of(&fleet, 7), fleet.id(7));
@@ -264,7 +270,7 @@ fn returning_host_reclaims_address_from_fake_hosts() {
 }
 
 #[test]
-fn forged_version_never_duplicates_a_host_entry() {
+fn forged_record_version_never_duplicates_a_host_entry() {
     let year = 365 * 86_400;
     for incarnation in [u64::MAX, 1_800_000_000 + 2 * year, 1_800_000_000 + year, 1_800_000_000 + year / 2] {
         let mut fleet = converged_fleet(306, 20, 5.0, 0);

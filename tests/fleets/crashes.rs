@@ -72,7 +72,7 @@ fn departure_right_after_joining_is_announced() {
         fleet.run_until(seconds(5.0), seconds(0.001), |fleet| fleet.live_hosts().count() == 2 && fleet.is_converged());
         let id = fleet.id(1);
         fleet.leave(1).run(POLL_INTERVAL);
-        let state = fleet.view(0, id).map(|view| view.state);
+        let state = fleet.host_as_seen_by(0, id).map(|view| view.state);
         assert_eq!(state, Some(HostState::Left), "seed {seed}");
     }
 }
@@ -104,7 +104,7 @@ fn live_hosts_stay_available_after_mass_crash() {
         fleet.kill(nth * 3);
     });
     let survey = fleet.survey(seconds(60.0), seconds(0.5));
-    assert_eq!(survey.missing, 0);
+    assert_eq!(survey.unavailable_pair_count, 0);
     let table = fleet.table(1);
     assert_eq!(table.iter().filter(|view| view.is_available()).count(), 40);
 }
@@ -130,7 +130,7 @@ fn crash_is_detected_when_monitoring_peers_also_crash() {
 }
 
 #[test]
-fn crash_is_detected_when_monitors_missed_last_reports() {
+fn crash_is_detected_when_peers_missed_final_reports() {
     let mut fleet = converged_fleet(5, 40, 20.0, 0);
     let ring = ring_order(&fleet);
     let (victim, relay, id) = (ring[0], ring[39], fleet.id(ring[0]));

@@ -42,7 +42,7 @@ fn isolated_host_reports_isolation_and_suspects_no_peer() {
     let mut fleet = converged_fleet(41, 30, 5.0, 0);
     let start = fleet.elapsed();
     fleet.drop_inbound(9).run(seconds(14.0));
-    assert!(fleet.summary(9).is_some_and(|summary| summary.isolated));
+    assert!(fleet.membership_summary(9).is_some_and(|summary| summary.isolated));
     assert!(fleet.events().iter().any(|(_, observer, event)| *observer == 9 && *event == Event::Isolated));
     let accused: Vec<_> = fleet.suspicions_since(start).filter(|(_, peer)| *peer != fleet.id(9)).collect();
     assert_eq!(accused, []);
@@ -52,7 +52,7 @@ fn isolated_host_reports_isolation_and_suspects_no_peer() {
     fleet.heal_network();
     fleet.run(seconds(15.0));
     fleet.assert_converged();
-    assert!(fleet.summary(9).is_some_and(|summary| !summary.isolated));
+    assert!(fleet.membership_summary(9).is_some_and(|summary| !summary.isolated));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn hosts_stay_available_despite_one_way_links() {
     let mut fleet = converged_fleet(42, 30, 5.0, 0);
     fleet.block_one_way(3, 4).block_one_way(5, 6).block_one_way(7, 8);
     let survey = fleet.survey(seconds(100.0), seconds(1.0));
-    assert_eq!(survey.missing, 0);
+    assert_eq!(survey.unavailable_pair_count, 0);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn host_restored_from_snapshot_rejoins_in_2_intervals() {
         let id = fleet.id(6);
         let is_known = |fleet: &Fleet| {
             (0..12).all(|observer| {
-                let view = fleet.view(observer, id);
+                let view = fleet.host_as_seen_by(observer, id);
                 view.is_some_and(|view| view.is_available() && view.load1_hundredths == Some(333))
             })
         };
@@ -143,7 +143,7 @@ fn clone_with_same_address_is_reported_as_duplicate() {
 
 #[test]
 fn address_conflict_is_reported_as_duplicate() {
-    check_duplicate_is_reported(|fleet| fleet.start_with_address_of(6));
+    check_duplicate_is_reported(|fleet| fleet.start_new_host_at_address_of(6));
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn wall_clock_jump_does_not_affect_ages() {
         let mut fleet = converged_fleet(48, 30, 5.0, 0);
         fleet.step_wall_clock(6, clock_step).run(seconds(3.0));
         let survey = fleet.survey(seconds(40.0), seconds(1.0));
-        assert_eq!((survey.missing, survey.dead), (0, 0), "{clock_step} s");
+        assert_eq!((survey.unavailable_pair_count, survey.dead_pair_count), (0, 0), "{clock_step} s");
         assert!(survey.age_percentile(99.9) < 2.0, "{:.2} T", survey.age_percentile(99.9));
     }
 }
@@ -184,7 +184,7 @@ fn narrowing_valid_ips_removes_host_permanently() {
     });
     fleet.run_rounds(1);
     for _ in 0..20 {
-        assert!((0..11).all(|observer| fleet.view(observer, excluded_id).is_none()));
+        assert!((0..11).all(|observer| fleet.host_as_seen_by(observer, excluded_id).is_none()));
         fleet.run_rounds(1);
     }
     assert!((0..11).all(|observer| (0..11).all(|peer| fleet.lists_as_available(observer, fleet.id(peer)))));
@@ -196,9 +196,9 @@ fn differently_named_networks_never_merge() {
     fleet.run_rounds(10);
     for observer in 0..20 {
         let others = if observer < 10 { 10..20 } else { 0..10 };
-        assert!(others.into_iter().all(|peer| fleet.view(observer, fleet.id(peer)).is_none()));
+        assert!(others.into_iter().all(|peer| fleet.host_as_seen_by(observer, fleet.id(peer)).is_none()));
     }
-    assert!(!fleet.rejects().is_empty());
+    assert!(!fleet.rejected_datagram_counts().is_empty());
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn departed_host_is_eventually_forgotten() {
     converge(&mut fleet);
     let departed_id = fleet.id(5);
     fleet.leave(5).run(seconds(2.0));
-    let state = |fleet: &Fleet, observer| fleet.view(observer, departed_id).map(|view| view.state);
+    let state = |fleet: &Fleet, observer| fleet.host_as_seen_by(observer, departed_id).map(|view| view.state);
     assert!((0..12).filter(|observer| *observer != 5).all(|observer| state(&fleet, observer) == Some(HostState::Left)));
     fleet.run(seconds(70.0));
     assert!((0..12).filter(|observer| *observer != 5).all(|observer| state(&fleet, observer).is_none()));

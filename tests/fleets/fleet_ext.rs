@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::{Fleet, HostTableSurvey};
+use peermon::cluster::sim::{Fleet, HostTableStatistics};
 
 pub trait FleetExt {
     /// Advances time until `condition` holds, checking every `step`. Returns the time taken, or `None` after `limit`.
@@ -18,7 +18,7 @@ pub trait FleetExt {
     fn assert_converged(&self);
 
     /// Runs for `duration` and samples all pairs every `sample_interval`. Ages are counted in [`Fleet::round_length`].
-    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> HostTableSurvey;
+    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> HostTableStatistics;
 }
 
 impl FleetExt for Fleet {
@@ -41,9 +41,9 @@ impl FleetExt for Fleet {
     }
 
     fn missing_pairs(&self) -> u64 {
-        let mut survey = HostTableSurvey::default();
-        survey.sample(self, Duration::from_secs(1));
-        survey.missing
+        let mut survey = HostTableStatistics::default();
+        survey.sample_all_host_pairs(self, Duration::from_secs(1));
+        survey.unavailable_pair_count
     }
 
     #[track_caller]
@@ -52,7 +52,7 @@ impl FleetExt for Fleet {
             .live_hosts()
             .flat_map(|observer| self.live_hosts().map(move |subject| (observer, subject)))
             .filter_map(|(observer, subject)| {
-                let view = self.view(observer, self.id(subject));
+                let view = self.host_as_seen_by(observer, self.id(subject));
                 let known = view.as_ref().is_some_and(|view| view.state.is_available());
                 (!known).then(|| format!("{observer} about {subject}: {:?}", view.map(|view| view.state)))
             })
@@ -61,12 +61,12 @@ impl FleetExt for Fleet {
         assert!(missing.is_empty(), "seed {}, at {:?}: {missing:?}", self.seed(), self.elapsed());
     }
 
-    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> HostTableSurvey {
-        let mut survey = HostTableSurvey::default();
+    fn survey(&mut self, duration: Duration, sample_interval: Duration) -> HostTableStatistics {
+        let mut survey = HostTableStatistics::default();
         let end = self.elapsed() + duration;
         while self.elapsed() < end {
             self.run(sample_interval);
-            survey.sample(self, self.round_length());
+            survey.sample_all_host_pairs(self, self.round_length());
         }
         survey
     }

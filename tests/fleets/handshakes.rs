@@ -57,12 +57,12 @@ impl Lab {
             name: format!("h{number}").parse().unwrap(),
             endpoint: Endpoint { address, port: PORT, salt: 0 },
             extra_addresses: Vec::new(),
-            metadata_facts: Body::default(),
+            encoded_metadata: Body::default(),
             key_ids: keyring.key_ids(),
         };
         let settings = Settings {
             interval: Duration::from_secs(5),
-            collector: false,
+            is_monitor_only: false,
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: None,
@@ -95,7 +95,7 @@ impl Lab {
                 IoAction::Measure => {
                     let load = Load { load1_hundredths: Some(25), memory_available_mib: Some(1_000) };
                     let facts = HostFacts { load, cores: Some(4), ..HostFacts::default() };
-                    self.hosts[host].member.publish(self.now, &facts);
+                    self.hosts[host].member.publish_metrics(self.now, &facts);
                 }
                 IoAction::GenerateSession => {
                     let keys = self.new_session_keys();
@@ -117,7 +117,7 @@ impl Lab {
 
     fn deliver(&mut self, (source, destination, datagram): Datagram) {
         let Some(host) = self.hosts.iter().position(|host| host.address == destination.ip()) else { return };
-        self.hosts[host].member.receive(self.now, source, Some(destination.ip()), Duration::ZERO, &datagram);
+        self.hosts[host].member.receive_datagram(self.now, source, Some(destination.ip()), Duration::ZERO, &datagram);
         self.captured.push((source, destination, datagram));
         self.run_actions(host);
     }
@@ -214,7 +214,7 @@ fn nonce_exhaustion_renews_session_without_outage() {
     (1..=3).for_each(|number| lab.start(number, &[1]));
     check_converges(&mut lab, Duration::from_secs(20));
     let before = lab.hosts[0].member.session().id();
-    lab.hosts[0].member.skip_to_counter(u32::MAX - 1_000);
+    lab.hosts[0].member.advance_datagram_counter(u32::MAX - 1_000);
     for _ in 0..30 {
         lab.run(Duration::from_secs(1));
         assert!(lab.is_converged());

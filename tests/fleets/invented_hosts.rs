@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use peermon::cluster::sim::{Fleet, HostTableSurvey};
+use peermon::cluster::sim::{Fleet, HostTableStatistics};
 use peermon::model::Message;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
@@ -40,12 +40,12 @@ fn announce_invented_hosts(fleet: &mut Fleet, attackers: &[usize], interval: f64
 }
 
 /// Surveys two rounds plus ten seconds. Also returns the peak number of invented hosts that were available.
-fn run_survey(fleet: &mut Fleet) -> (HostTableSurvey, usize) {
-    let (mut survey, mut peak) = (HostTableSurvey::default(), 0);
+fn run_survey(fleet: &mut Fleet) -> (HostTableStatistics, usize) {
+    let (mut survey, mut peak) = (HostTableStatistics::default(), 0);
     let end = fleet.elapsed() + 2 * fleet.round_length() + seconds(10.0);
     while fleet.elapsed() < end {
         fleet.run(seconds(0.5));
-        survey.sample(fleet, fleet.round_length());
+        survey.sample_all_host_pairs(fleet, fleet.round_length());
         peak = peak.max(available_invented_hosts(fleet));
     }
     (survey, peak)
@@ -64,7 +64,7 @@ fn check_attack(hosts: usize, attackers: &[usize], max_available: usize) {
             peak_during.max(peak_after) <= max_available * hosts,
             "{case}: {peak_during} and {peak_after} available"
         );
-        assert_eq!((after_attack.missing, after_attack.dead), (0, 0), "{case}");
+        assert_eq!((after_attack.unavailable_pair_count, after_attack.dead_pair_count), (0, 0), "{case}");
         let ages = (after_attack.mean_age(), baseline.mean_age());
         assert!(ages.0 <= 1.1 * ages.1, "{case}: {ages:?} T");
 
@@ -82,11 +82,11 @@ fn check_attack(hosts: usize, attackers: &[usize], max_available: usize) {
 }
 
 #[test]
-fn fake_hosts_from_one_peer_never_become_available() {
+fn hosts_forged_by_one_peer_never_become_available() {
     check_attack(60, &[7], 0);
 }
 
 #[test]
-fn colluding_peers_make_only_few_fake_hosts_available() {
+fn few_hosts_forged_by_colluding_peers_become_available() {
     check_attack(30, &[7, 8, 9], 12);
 }

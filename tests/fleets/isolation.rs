@@ -43,7 +43,7 @@ fn check_exclusion(mut fleet: Fleet, limit: f64, duration: f64) {
 }
 
 #[test]
-fn host_is_excluded_until_it_receives_again() {
+fn host_is_excluded_while_inbound_traffic_is_blocked() {
     for hosts in SIZES {
         let fleet = converged_fleet(71, hosts, DEFAULT_INTERVAL, 0);
         // After 120 s it considers all peers dead, and they do the same 120 s later.
@@ -54,14 +54,14 @@ fn host_is_excluded_until_it_receives_again() {
 }
 
 #[test]
-fn exclusion_takes_under_30_seconds_at_any_interval() {
+fn isolated_host_is_excluded_in_30_seconds_at_any_interval() {
     for interval in [0.5, 1.0, 1.7, 2.0, 5.0, 300.0] {
         check_exclusion(converged_fleet(72, 5, interval, 0), 29.0, 60.0);
     }
 }
 
 #[test]
-fn host_with_unsigned_records_is_excluded() {
+fn isolated_host_is_excluded_even_without_signed_records() {
     check_exclusion(unsigned_fleet(73, 5, DEFAULT_INTERVAL), 29.0, 150.0);
 }
 
@@ -77,12 +77,12 @@ fn host_behind_stateful_firewall_stays_excluded() {
 }
 
 #[test]
-fn peers_know_the_reason() {
+fn peers_report_isolation_as_the_exclusion_reason() {
     let mut fleet = converged_fleet(74, 3, DEFAULT_INTERVAL, 0);
     fleet.drop_inbound(0).run(seconds(12.0));
-    let view = |fleet: &Fleet| fleet.view(1, fleet.id(0)).unwrap();
+    let view = |fleet: &Fleet| fleet.host_as_seen_by(1, fleet.id(0)).unwrap();
     assert_eq!(
-        SelectionCriteria::any_host(Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA })
+        SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE })
             .exclusion_reason(&view(&fleet)),
         Some(ExclusionReason::Isolated)
     );
@@ -95,14 +95,14 @@ fn isolation_is_a_problem_only_for_peers() {
     let mut fleet = converged_fleet(74, 3, DEFAULT_INTERVAL, 0);
     fleet.drop_inbound(0).run(seconds(12.0));
     let sees_problem = |observer: usize| {
-        let problems = facts::Problem::list(&fleet.view(observer, fleet.id(0)).unwrap());
+        let problems = facts::Problem::list(&fleet.host_as_seen_by(observer, fleet.id(0)).unwrap());
         problems.iter().any(|problem| problem.name == "isolated" && problem.severity == facts::Severity::Warning)
     };
     assert_eq!((sees_problem(0), sees_problem(1)), (false, true));
 }
 
 #[test]
-fn load_changes_do_not_delay_exclusion() {
+fn load_changes_do_not_delay_excluding_isolated_host() {
     let mut fleet = converged_fleet(75, 3, DEFAULT_INTERVAL, 0);
     fleet.drop_inbound(0);
     // These use up the rate limit for early reports.
@@ -113,14 +113,14 @@ fn load_changes_do_not_delay_exclusion() {
 }
 
 #[test]
-fn process_stall_does_not_end_exclusion() {
+fn isolated_host_stays_excluded_after_process_pause() {
     let mut fleet = converged_fleet(76, 3, DEFAULT_INTERVAL, 0);
     fleet.drop_inbound(0).run(seconds(12.0)).stop_process(0).run(seconds(2.0)).resume(0);
     assert_holds_for(&mut fleet, 40.0, "after a stall", excludes_only_first_host);
 }
 
 #[test]
-fn drain_outlasts_isolation() {
+fn drained_host_stays_drained_after_isolation_ends() {
     let mut fleet = converged_fleet(77, 3, DEFAULT_INTERVAL, 0);
     fleet.drain(0, Some("disk")).drop_inbound(0).run(seconds(15.0));
     assert_eq!(fleet.count_observers_seeing_available(fleet.id(0)), 0);
@@ -171,8 +171,8 @@ fn survivors_of_mass_failure_stay_eligible() {
 fn end_of_isolation_arrives_without_relays() {
     let mut fleet = fleet_after_mass_failure(2);
     let has_outdated_mark = |fleet: &Fleet, observer: usize, peer: usize| {
-        !fleet.summary(peer).unwrap().isolated
-            && fleet.view(observer, fleet.id(peer)).is_some_and(|view| facts::is_isolated(&view))
+        !fleet.membership_summary(peer).unwrap().isolated
+            && fleet.host_as_seen_by(observer, fleet.id(peer)).is_some_and(|view| facts::is_isolated(&view))
     };
     let mut outdated_seconds = 0;
     for second in 0..300 {
@@ -198,7 +198,7 @@ fn all_hosts_return_after_network_outage() {
 }
 
 #[test]
-fn blocked_pair_excludes_neither_host() {
+fn blocked_link_between_two_hosts_excludes_neither() {
     for hosts in [3, 4, 8] {
         let base_fleet = converged_fleet(80, hosts, DEFAULT_INTERVAL, 0);
         for peer in 1..hosts {
@@ -210,10 +210,10 @@ fn blocked_pair_excludes_neither_host() {
 }
 
 #[test]
-fn loss_is_not_mistaken_for_isolation() {
+fn packet_loss_is_not_mistaken_for_isolation() {
     for (hosts, duration) in [(2, 7_200.0), (3, 3_600.0), (8, 900.0), (24, 300.0)] {
         let mut fleet = converged_fleet(81, hosts, DEFAULT_INTERVAL, 30);
-        let has_isolated_host = |fleet: &Fleet| (0..hosts).any(|host| fleet.summary(host).unwrap().isolated);
+        let has_isolated_host = |fleet: &Fleet| (0..hosts).any(|host| fleet.membership_summary(host).unwrap().isolated);
         assert_holds_for(&mut fleet, duration, "30% loss", |fleet| !has_isolated_host(fleet));
     }
 }

@@ -34,7 +34,7 @@ fn large_cold_start_does_not_overload_seeds() {
     let elapsed = fleet.run_until(seconds(3.0), POLL_INTERVAL, is_converged);
     assert!(elapsed.is_some(), "{} pairs missing", fleet.missing_pairs());
     // A seed handles all hellos, introductions and first requests, but does not send every host the table.
-    let [seed_sent, total_sent] = [fleet.traffic(0).sent, fleet.total_traffic().sent];
+    let [seed_sent, total_sent] = [fleet.traffic(0).sent_datagrams, fleet.total_traffic().sent_datagrams];
     assert!(seed_sent * 20 < total_sent, "a seed sent {seed_sent} of {total_sent} datagrams");
     let hellos = fleet.run(seconds(3.0)).traffic_by_kind()["hello"].0 as usize / hosts;
     assert!(hellos * 2 < hosts, "each host sent {hellos} hellos");
@@ -67,7 +67,7 @@ fn new_host_joins_despite_reordered_messages() {
 }
 
 #[test]
-fn new_incarnation_is_available_within_2_seconds() {
+fn restarted_daemon_is_available_within_2_seconds() {
     for hosts in [2, 3, 20, 21, 60] {
         for pause in [0.05, 2.0, 8.0] {
             let mut fleet = converged_fleet(hosts as u64, hosts, 5.0, 0);
@@ -76,7 +76,9 @@ fn new_incarnation_is_available_within_2_seconds() {
             fleet.set_load(host, 4_200).start(host);
             let id = fleet.id(host);
             let sees_new_load = |fleet: &Fleet, observer: usize| {
-                fleet.view(observer, id).is_some_and(|view| view.is_available() && view.load1_hundredths == Some(4_200))
+                fleet
+                    .host_as_seen_by(observer, id)
+                    .is_some_and(|view| view.is_available() && view.load1_hundredths == Some(4_200))
             };
             let elapsed = fleet.run_until(seconds(2.0), POLL_INTERVAL, |fleet| {
                 (0..hosts).all(|observer| sees_new_load(fleet, observer))
@@ -115,7 +117,10 @@ fn host_rejoins_after_wall_clock_goes_back() {
     fleet.kill(7);
     fleet.step_wall_clock(7, -86_400 * 3_650).start(7).set_load(7, 777).run_rounds(2);
     let id = fleet.id(7);
-    assert!((0..30).all(|observer| fleet.view(observer, id).is_some_and(|view| view.load1_hundredths == Some(777))));
+    assert!(
+        (0..30)
+            .all(|observer| fleet.host_as_seen_by(observer, id).is_some_and(|view| view.load1_hundredths == Some(777)))
+    );
     fleet.assert_converged();
 }
 

@@ -122,7 +122,7 @@ impl CheckedFleet {
                 let label = format!("turn={}", fleet.elapsed().as_millis()).parse().unwrap();
                 fleet.relabel(host, vec![label]).run(seconds(0.1))
             }),
-            Fault::JobStart => fleet.start_job_everywhere(seconds(2.0), 1_600),
+            Fault::JobStart => fleet.start_job_on_all_hosts(seconds(2.0), 1_600),
             Fault::KeyRotation => return self.rotate_key(),
             Fault::Partition(count) => fleet.partition(count),
             Fault::CutLink(first, second) => fleet.cut_link(first, second),
@@ -187,8 +187,9 @@ impl CheckedFleet {
         }
         for (host, (since, _)) in &self.down {
             // An isolated host cannot tell which peers are down. It keeps its table and reports its isolation.
-            let is_connected = |observer: &usize| fleet.summary(*observer).is_some_and(|summary| !summary.isolated);
-            let id = fleet.id_at_start(*host);
+            let is_connected =
+                |observer: &usize| fleet.membership_summary(*observer).is_some_and(|summary| !summary.isolated);
+            let id = fleet.initial_host_id(*host);
             let listed_by = fleet
                 .live_hosts()
                 .filter(is_connected)

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use peermon::cluster::sim::original::{ENTRY_LIFETIME_ROUNDS, FANOUT, PeerSelection, ReportTimeTable};
-use peermon::cluster::sim::{DATAGRAM_BYTES, ENCRYPTION_OVERHEAD_BYTES, FRAMING_BYTES, REPORT_BYTES, SeededRng};
+use peermon::cluster::sim::{DATAGRAM_BYTES_MAX, ENCRYPTION_OVERHEAD_BYTES, FRAMING_BYTES, REPORT_BYTES, SeededRng};
 
 /// Ages are counted in hundredths of T, up to the expiry age.
 const AGES_MAX: usize = 100 * ENTRY_LIFETIME_ROUNDS as usize;
@@ -106,7 +106,7 @@ fn send_table(
 ) -> u64 {
     tables[host].record_report(host, now);
     tables[host].remove_expired(now);
-    let peers = tables[host].pick_peers(host, selection, rng);
+    let peers = tables[host].choose_gossip_targets(host, selection, rng);
     let mut bytes = 0;
     for peer in peers {
         on_receive(peer);
@@ -122,7 +122,7 @@ fn send_table(
 fn wire_bytes(entries: u64) -> u64 {
     let payload = entries * REPORT_BYTES;
     payload
-        + payload.div_ceil(DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES).max(1)
+        + payload.div_ceil(DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES).max(1)
             * (ENCRYPTION_OVERHEAD_BYTES + FRAMING_BYTES)
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
-use peermon::facts::{Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, PlacedJobs, may_drain};
+use peermon::facts::{Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, PlacedJobs, may_drain_local_host};
 use peermon::model::{Claim, ClaimAnswer};
 
 use crate::fleet_ext::FleetExt;
@@ -23,7 +23,7 @@ fn job_placement_reaches_peers_within_250_ms() {
         fleet.broadcast_facts(7, facts.clone());
         let (number, _) = facts.report_facts.iter().next().unwrap();
         let has_placement = |fleet: &Fleet, observer: usize| {
-            fleet.view(observer, reporter).is_some_and(|view| view.further.get(number).is_some())
+            fleet.host_as_seen_by(observer, reporter).is_some_and(|view| view.further.get(number).is_some())
         };
         let all_have_placement =
             |fleet: &Fleet| (0..fleet.len()).all(|observer| observer == 7 || has_placement(fleet, observer));
@@ -111,7 +111,7 @@ fn count_drained(hosts: usize, partition_size: usize) -> usize {
     let mut drained = BTreeSet::new();
     for _ in 0..10 {
         for host in 0..hosts {
-            if !drained.contains(&host) && may_drain(fleet.id(host), &fleet.table(host)) {
+            if !drained.contains(&host) && may_drain_local_host(fleet.id(host), &fleet.table(host)) {
                 drained.insert(host);
                 fleet.broadcast_facts(host, facts_with_check(HealthCheckLevel::Drained));
             }

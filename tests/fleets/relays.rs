@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use peermon::cluster::sim::{Fleet, HostTableSurvey, HybridFleet};
+use peermon::cluster::sim::{Fleet, HostTableStatistics, HybridFleet};
 
 use super::{converged_fleet, seconds};
 
@@ -13,7 +13,7 @@ fn requests_with_mute_relays(seed: u64) -> Vec<u64> {
     for mute in (0..hosts).step_by(10) {
         fleet.drop_relayed_records(mute);
     }
-    let mut survey = HostTableSurvey::default();
+    let mut survey = HostTableStatistics::default();
     let mut stale_counts: BTreeMap<(usize, String), u32> = BTreeMap::new();
     let request_count = |fleet: &Fleet| fleet.traffic_by_kind().get("look").copied().unwrap_or_default().0;
     let mut requests = Vec::new();
@@ -21,7 +21,7 @@ fn requests_with_mute_relays(seed: u64) -> Vec<u64> {
         let before = request_count(&fleet);
         for _ in 0..32 {
             fleet.run(seconds(interval / 4.0));
-            survey.sample(&fleet, seconds(interval));
+            survey.sample_all_host_pairs(&fleet, seconds(interval));
             for observer in 0..hosts {
                 let stale_rows =
                     fleet.table(observer).into_iter().filter(|view| view.age_hundredths as f64 > 250.0 * interval);
@@ -30,7 +30,7 @@ fn requests_with_mute_relays(seed: u64) -> Vec<u64> {
         }
         requests.push(request_count(&fleet) - before);
     }
-    assert_eq!(survey.missing, 0);
+    assert_eq!(survey.unavailable_pair_count, 0);
     assert!(survey.age_percentile(99.0) <= 1.6, "{:.2} T", survey.age_percentile(99.0));
     assert!(stale_counts.values().all(|times| *times < 2), "{stale_counts:?}");
     requests
@@ -49,7 +49,7 @@ fn arp_broadcasts_are_rare_after_startup() {
     let mut fleet = Fleet::new(7).interval(seconds(20.0)).hosts(250);
     fleet.run(seconds(60.0)).reset_counters();
     fleet.run(seconds(40.0));
-    let broadcasts: u64 = (0..250).map(|host| fleet.arp_lookup_counts(host).broadcasts).sum();
+    let broadcasts: u64 = (0..250).map(|host| fleet.arp_lookup_counts(host).broadcast_requests).sum();
     assert!(broadcasts <= 12 * 40, "{broadcasts} in 40 s; changing relays every round gives 5,800");
 }
 
@@ -67,15 +67,15 @@ fn check_neighbor_limits(hosts: usize, max_destinations: usize, max_entries: usi
     crowd.run(seconds(100.0));
     crowd.reset_counters();
     crowd.run(seconds(600.0));
-    let mut survey = HostTableSurvey::default();
-    crowd.sample_ages(&mut survey);
-    assert_eq!(survey.missing, 0);
+    let mut survey = HostTableStatistics::default();
+    crowd.sample_report_ages(&mut survey);
+    assert_eq!(survey.unavailable_pair_count, 0);
     for host in 0..full_hosts {
         let (destinations, neighbor_entries) =
             (crowd.fleet().destination_count(host), crowd.fleet().neighbour_count(host));
         assert!(destinations <= max_destinations, "{destinations} destinations in ten minutes, N={hosts}");
         assert!(neighbor_entries <= max_entries, "{neighbor_entries} entries in the kernel's table, N={hosts}");
-        assert_eq!(crowd.fleet().arp_lookup_counts(host).overflows, 0);
+        assert_eq!(crowd.fleet().arp_lookup_counts(host).table_overflows, 0);
     }
 }
 

@@ -13,9 +13,14 @@ fn check_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32, max_m
     let start = fleet.elapsed();
     let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
     let case = format!("{hosts} hosts, {loss} % loss, seed {}", fleet.seed());
-    assert!(survey.samples > 0);
-    let allowed = if loss > 10 { survey.samples / 100_000 } else { 0 };
-    assert!(survey.missing <= allowed, "{case}: {} of {} samples", survey.missing, survey.samples);
+    assert!(survey.sampled_pair_count > 0);
+    let allowed = if loss > 10 { survey.sampled_pair_count / 100_000 } else { 0 };
+    assert!(
+        survey.unavailable_pair_count <= allowed,
+        "{case}: {} of {} samples",
+        survey.unavailable_pair_count,
+        survey.sampled_pair_count
+    );
     assert!(survey.mean_age() <= max_mean_age, "{case}: mean age {:.2} T", survey.mean_age());
     assert!(survey.age_percentile(99.0) <= max_p99_age, "{case}: p99 {:.2} T", survey.age_percentile(99.0));
     assert_eq!(fleet.suspicions_since(start).count(), 0, "{case}");
@@ -49,7 +54,7 @@ fn five_hundred_hosts_meet_age_and_traffic_targets() {
     let survey = fleet.survey(seconds(60.0), seconds(5.0));
     let sent = fleet.total_traffic().since(&before).sent_bytes as f64;
     let rate = sent / 500.0 / (fleet.elapsed() - start).as_secs_f64();
-    assert_eq!(survey.missing, 0);
+    assert_eq!(survey.unavailable_pair_count, 0);
     assert!(rate <= 1_500.0, "{rate:.0} B/s per host");
     assert!(survey.mean_age() <= 0.8 && survey.age_percentile(99.0) <= 1.6, "{:.2} T", survey.mean_age());
 }
@@ -76,9 +81,10 @@ fn no_host_receives_over_three_times_mean_traffic() {
     for hosts in [25, 60, 100] {
         let mut fleet = converged_fleet(9, hosts, 5.0, 0);
         for _ in 0..10 {
-            let before: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received).collect();
+            let before: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received_datagrams).collect();
             fleet.run_rounds(1);
-            let received: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received - before[host]).collect();
+            let received: Vec<u64> =
+                (0..hosts).map(|host| fleet.traffic(host).received_datagrams - before[host]).collect();
             let (max_received, sum) = (received.iter().max().copied().unwrap_or(0), received.iter().sum::<u64>());
             assert!(max_received * hosts as u64 <= 3 * sum, "{hosts} hosts: {max_received} of {sum}");
         }
@@ -99,7 +105,7 @@ fn simulation_is_deterministic() {
         fleet.crash(4).leave(5).stop_process(6).drop_inbound(7).run_rounds(2);
         fleet.restore(3, &snapshot).start(4).resume(6).partition(12).run_rounds(4);
         fleet.heal_network().run_rounds(2);
-        fleet.fingerprint()
+        fleet.simulation_fingerprint()
     };
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));
@@ -111,13 +117,13 @@ fn tolerates_duplication_and_reordering() {
     converge(&mut fleet);
     let start = fleet.elapsed();
     let survey = fleet.survey(seconds(50.0), seconds(1.0));
-    assert_eq!((survey.missing, fleet.suspicions_since(start).count()), (0, 0));
+    assert_eq!((survey.unavailable_pair_count, fleet.suspicions_since(start).count()), (0, 0));
     assert!(survey.mean_age() <= 0.8, "{:.2} T", survey.mean_age());
 }
 
 #[test]
-fn collector_hosts_are_listed_but_never_get_jobs() {
-    let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(20).collectors(5);
+fn monitor_only_hosts_are_listed_but_never_get_jobs() {
+    let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(20).monitor_only_hosts(5);
     converge(&mut fleet);
     fleet.run_rounds(4);
     fleet.assert_converged();
@@ -158,18 +164,20 @@ fn older_versions_relay_unknown_protocol_extensions() {
         converge(&mut fleet);
         fleet.run_rounds(6);
         for (observer, peer) in [(58, fleet.id(59)), (59, fleet.id(58))] {
-            let (before, direct) =
-                (fleet.relayed_newer_version_data(observer, peer), fleet.direct_unknown_record_count(observer, peer));
+            let (before, direct) = (
+                fleet.received_newer_protocol_data(observer, peer),
+                fleet.unrelayed_unknown_record_count(observer, peer),
+            );
             fleet.run_rounds(3);
             // A host that the other chose as a first hop gets every record directly.
-            if fleet.direct_unknown_record_count(observer, peer) >= direct + 2 {
+            if fleet.unrelayed_unknown_record_count(observer, peer) >= direct + 2 {
                 continue;
             }
             let [before, after] =
-                [before, fleet.relayed_newer_version_data(observer, peer)].map(|received| received.expect("relayed"));
+                [before, fleet.received_newer_protocol_data(observer, peer)].map(|received| received.expect("relayed"));
             for index in 0..2 {
                 assert!(after[index].0 > before[index].0, "seed {seed}, kept alive: {before:?} {after:?}");
-                assert_eq!(after[index].1, Fleet::newer_version_payload(), "the bytes must arrive unchanged");
+                assert_eq!(after[index].1, Fleet::newer_protocol_payload(), "the bytes must arrive unchanged");
             }
             relayed += 1;
         }
@@ -183,10 +191,10 @@ fn unknown_facts_are_preserved_by_all_hosts() {
     let mut fleet = Fleet::new(12).interval(seconds(5.0)).hosts(20).newer_version_hosts(10);
     converge(&mut fleet);
     fleet.run_rounds(3);
-    let bytes = Fleet::newer_version_payload();
+    let bytes = Fleet::newer_protocol_payload();
     for (observer, peer) in (0..30).flat_map(|observer| (0..30).map(move |peer| (observer, peer))) {
-        let row = fleet.view(observer, fleet.id(peer)).expect("the host is known");
-        let values = Fleet::newer_version_fact_ids().map(|number| row.further.get(number));
+        let row = fleet.host_as_seen_by(observer, fleet.id(peer)).expect("the host is known");
+        let values = Fleet::newer_protocol_fact_ids().map(|number| row.further.get(number));
         assert_eq!(values, [(peer >= 20).then_some(&*bytes.0); 2], "{observer} of {peer}");
     }
 }
@@ -205,27 +213,30 @@ fn hosts_stay_available_with_mixed_report_intervals() {
     converge(&mut fleet);
     let start = fleet.elapsed();
     let survey = fleet.survey(seconds(120.0), seconds(1.0));
-    assert_eq!((survey.missing, survey.dead, fleet.suspicions_since(start).count()), (0, 0, 0));
+    assert_eq!(
+        (survey.unavailable_pair_count, survey.dead_pair_count, fleet.suspicions_since(start).count()),
+        (0, 0, 0)
+    );
     assert!(survey.age_percentile(99.0) <= 1.6, "{:.2} of the larger T", survey.age_percentile(99.0));
 }
 
 #[test]
 fn fleet_wide_load_change_causes_no_traffic_storm() {
     let mut fleet = converged_fleet(23, 60, 20.0, 0);
-    let before = fleet.total_traffic().sent;
+    let before = fleet.total_traffic().sent_datagrams;
     fleet.run(seconds(20.0));
-    let quiet_datagrams = fleet.total_traffic().sent - before;
-    let before = fleet.total_traffic().sent;
-    fleet.start_job_everywhere(seconds(2.0), 900).run(seconds(5.0));
+    let quiet_datagrams = fleet.total_traffic().sent_datagrams - before;
+    let before = fleet.total_traffic().sent_datagrams;
+    fleet.start_job_on_all_hosts(seconds(2.0), 900).run(seconds(5.0));
     let sees_new_load = |observer: usize, peer: usize| {
-        fleet.view(observer, fleet.id(peer)).is_some_and(|view| view.load1_hundredths == Some(900))
+        fleet.host_as_seen_by(observer, fleet.id(peer)).is_some_and(|view| view.load1_hundredths == Some(900))
     };
     assert!(
         (0..60).all(|observer| (0..60).all(|peer| sees_new_load(observer, peer))),
         "the load did not propagate within 5 s"
     );
     fleet.run(seconds(15.0));
-    let busy_datagrams = fleet.total_traffic().sent - before;
+    let busy_datagrams = fleet.total_traffic().sent_datagrams - before;
     assert!(busy_datagrams <= 5 * quiet_datagrams, "{busy_datagrams} datagrams against {quiet_datagrams}");
 }
 
@@ -237,7 +248,7 @@ fn drain_and_undrain_propagate_within_2_seconds() {
         let all_agree = |fleet: &Fleet, is_drained: bool| {
             (0..hosts).all(|observer| {
                 fleet
-                    .view(observer, id)
+                    .host_as_seen_by(observer, id)
                     .is_some_and(|view| drain_of(&view).is_some() == is_drained && view.not_offered == is_drained)
             })
         };

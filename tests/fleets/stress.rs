@@ -16,10 +16,10 @@ fn hosts_stay_available_when_all_sessions_renew() {
     let mut fleet = converged_fleet(91, 20, 5.0, 0);
     let before: Vec<_> = (0..20).map(|host| fleet.member(host).unwrap().session).collect();
     (0..20).for_each(|host| {
-        fleet.skip_to_counter(host, NEARLY_EXHAUSTED_COUNTER);
+        fleet.advance_datagram_counter(host, NEARLY_EXHAUSTED_COUNTER);
     });
     let survey = fleet.survey(seconds(100.0), seconds(0.5));
-    assert_eq!((survey.missing, survey.dead), (0, 0));
+    assert_eq!((survey.unavailable_pair_count, survey.dead_pair_count), (0, 0));
     assert!(
         (0..20).all(|host| fleet.member(host).unwrap().session != before[host]),
         "every host must have a new session"
@@ -40,7 +40,7 @@ fn socket_queue_delay_does_not_distort_report_ages() {
         // The clock kept running, so no row is younger than at its owner, apart from the transit time.
         for view in peer_rows(&fleet, 6) {
             let owner = (0..20).find(|host| fleet.id(*host) == view.id).expect("the host is in the fleet");
-            let owner_view = fleet.view(owner, view.id).expect("a host lists itself");
+            let owner_view = fleet.host_as_seen_by(owner, view.id).expect("a host lists itself");
             assert!(
                 view.age_hundredths + 1 >= owner_view.age_hundredths,
                 "stopped for {pause} s: {view:?} {owner_view:?}"
@@ -61,9 +61,9 @@ fn report_ages_include_time_spent_suspended() {
         fleet.suspend(4).run(seconds(days * 86_400.0)).resume(4);
         let available = fleet.table(4).into_iter().filter(|view| view.is_available()).count();
         assert_eq!(available, 1, "only the host itself may be available after {days} days");
-        let local_view = fleet.view(4, fleet.id(4)).unwrap();
+        let local_view = fleet.host_as_seen_by(4, fleet.id(4)).unwrap();
         fleet.run(seconds(1.0));
-        let later_view = fleet.view(4, fleet.id(4)).unwrap();
+        let later_view = fleet.host_as_seen_by(4, fleet.id(4)).unwrap();
         assert!(
             later_view.age_hundredths <= 100 && local_view.age_hundredths <= 100,
             "the local report must be refreshed within a second"
@@ -116,13 +116,13 @@ struct TrafficComparison {
 /// Compares the traffic in the 20 s after `event` with a quiet interval. Suspicions of `crashed` hosts are not false.
 fn measure_traffic(fleet: &mut Fleet, crashed: &[NodeId], event: impl FnOnce(&mut Fleet)) -> TrafficComparison {
     let hosts = fleet.live_hosts().count() as f64;
-    let before = fleet.total_traffic().sent;
+    let before = fleet.total_traffic().sent_datagrams;
     fleet.run_rounds(1);
-    let quiet_datagrams = (fleet.total_traffic().sent - before) as f64 / hosts;
-    let (before, start) = (fleet.total_traffic().sent, fleet.elapsed());
+    let quiet_datagrams = (fleet.total_traffic().sent_datagrams - before) as f64 / hosts;
+    let (before, start) = (fleet.total_traffic().sent_datagrams, fleet.elapsed());
     event(fleet);
     fleet.run(seconds(20.0));
-    let busy_datagrams = (fleet.total_traffic().sent - before) as f64 / hosts;
+    let busy_datagrams = (fleet.total_traffic().sent_datagrams - before) as f64 / hosts;
     let false_suspicions = fleet.suspicions_since(start).filter(|(_, peer)| !crashed.contains(peer)).count();
     TrafficComparison { quiet_datagrams, busy_datagrams, false_suspicions }
 }
@@ -149,11 +149,11 @@ fn mass_crash_causes_no_storm_or_false_suspicion() {
 fn cold_start_causes_no_traffic_storm() {
     let mut fleet = Fleet::new(96).interval(seconds(20.0)).start_time_spread(seconds(0.1)).hosts(200);
     fleet.run(seconds(20.0));
-    let max_sent = (0..200).map(|host| fleet.traffic(host).sent).max().unwrap_or(0);
+    let max_sent = (0..200).map(|host| fleet.traffic(host).sent_datagrams).max().unwrap_or(0);
     fleet.assert_converged();
-    let before: Vec<u64> = (0..200).map(|host| fleet.traffic(host).sent).collect();
+    let before: Vec<u64> = (0..200).map(|host| fleet.traffic(host).sent_datagrams).collect();
     fleet.run_rounds(1);
-    let quiet_datagrams = (0..200).map(|host| fleet.traffic(host).sent - before[host]).sum::<u64>() / 200;
+    let quiet_datagrams = (0..200).map(|host| fleet.traffic(host).sent_datagrams - before[host]).sum::<u64>() / 200;
     assert_eq!(fleet.suspicions_since(Duration::ZERO).count(), 0);
     assert!(
         max_sent <= 40 * quiet_datagrams,
@@ -162,7 +162,7 @@ fn cold_start_causes_no_traffic_storm() {
 }
 
 #[test]
-fn monitor_on_lossy_link_rarely_suspects_live_hosts() {
+fn one_lossy_host_rarely_causes_false_suspicions() {
     let mut fleet = converged_fleet(97, 60, 5.0, 0);
     let start = fleet.elapsed();
     fleet.set_host_packet_loss(11, 30);
@@ -170,5 +170,5 @@ fn monitor_on_lossy_link_rarely_suspects_live_hosts() {
     let suspicions = fleet.suspicions_since(start).count();
     // The target at 30 % loss on all links is one suspicion per host per day.
     assert!(suspicions <= 1, "{suspicions} in ten minutes");
-    assert_eq!((survey.missing, survey.dead), (0, 0));
+    assert_eq!((survey.unavailable_pair_count, survey.dead_pair_count), (0, 0));
 }

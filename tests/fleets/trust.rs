@@ -51,7 +51,7 @@ impl Forger {
         for bytes in sealed.datagrams {
             self.source_index = (self.source_index + 1) % 4_000;
             let source = SocketAddr::from((Ipv4Addr::from(0x0ac8_0000 + self.source_index), 1289));
-            fleet.inject(Datagram { from: source, to: sealed.to, bytes });
+            fleet.inject_datagram(Datagram { from: source, to: sealed.to, bytes });
         }
     }
 
@@ -90,13 +90,14 @@ fn key_rotation_in_any_order_retires_old_key() {
             assert_eq!(fleet.missing_pairs(), 0, "{key_numbers:?}, after host {host}");
         }
         let survey = fleet.survey(seconds(10.0), seconds(0.5));
-        assert_eq!((survey.missing, survey.dead), (0, 0), "{key_numbers:?}");
-        assert!(
-            (0..50).all(|host| fleet.summary(host).is_some_and(|summary| summary.members_without_preferred_key == 0))
-        );
+        assert_eq!((survey.unavailable_pair_count, survey.dead_pair_count), (0, 0), "{key_numbers:?}");
+        assert!((0..50).all(|host| {
+            fleet.membership_summary(host).is_some_and(|summary| summary.members_without_preferred_key == 0)
+        }));
     }
     assert_eq!(fleet.suspicions_since(Duration::ZERO).count(), 0);
-    let unknown_key_count = |fleet: &Fleet| fleet.rejects().get(&RejectReason::UnknownKey).copied().unwrap_or(0);
+    let unknown_key_count =
+        |fleet: &Fleet| fleet.rejected_datagram_counts().get(&RejectReason::UnknownKey).copied().unwrap_or(0);
     assert_eq!(unknown_key_count(&fleet), 0, "no datagram may be rejected during the rotation");
 
     let source = SocketAddr::from(([10, 0, 9, 9], 1289));
@@ -107,7 +108,7 @@ fn key_rotation_in_any_order_retires_old_key() {
     let hello = old_key_session.hello(Timestamp::ZERO, member.address);
     fleet.start_packet_capture();
     for bytes in sealed.datagrams.into_iter().chain(hello.datagrams) {
-        fleet.inject(Datagram { from: source, to: member.address, bytes });
+        fleet.inject_datagram(Datagram { from: source, to: member.address, bytes });
     }
     fleet.run(seconds(1.0));
     assert_eq!(unknown_key_count(&fleet), 2);
@@ -119,7 +120,7 @@ fn key_rotation_in_any_order_retires_old_key() {
 
 /// The number of datagrams rejected for a reason that satisfies `predicate`.
 fn count_rejects(fleet: &Fleet, predicate: impl Fn(RejectReason) -> bool) -> u64 {
-    fleet.rejects().iter().filter(|(reason, _)| predicate(**reason)).map(|(_, count)| count).sum()
+    fleet.rejected_datagram_counts().iter().filter(|(reason, _)| predicate(**reason)).map(|(_, count)| count).sum()
 }
 
 fn is_rate_limit(reason: RejectReason) -> bool {
@@ -136,7 +137,7 @@ fn check_replay(fleet: &mut Fleet, captured: &[Datagram], case: &str) {
     let tables: Vec<Vec<NodeId>> = (0..fleet.len()).map(|observer| table_ids(fleet, observer)).collect();
     let (before, welcomes_before) = (count_rejects(fleet, |_| true), welcomes(fleet));
     for datagram in captured {
-        fleet.inject(datagram.clone());
+        fleet.inject_datagram(datagram.clone());
     }
     // Longer than the transit time, but short enough that nothing else is rejected meanwhile.
     fleet.run(seconds(0.01));
@@ -190,16 +191,20 @@ fn replayed_traffic_is_rejected_without_side_effects() {
     // The sender is dead and forgotten.
     let forgotten_id = fleet.id(7);
     fleet.crash(7).run(seconds(70.0 * 20.0));
-    assert!((0..7).all(|observer| fleet.view(observer, forgotten_id).is_none()));
+    assert!((0..7).all(|observer| fleet.host_as_seen_by(observer, forgotten_id).is_none()));
     let from_forgotten_host: Vec<Datagram> =
         captured.iter().filter(|datagram| datagram.from.ip() == IpAddr::from([10, 0, 0, 8])).cloned().collect();
     check_replay(&mut fleet, &from_forgotten_host, "from a forgotten host");
-    assert!((0..7).all(|observer| fleet.view(observer, forgotten_id).is_none()), "the host must stay forgotten");
+    assert!(
+        (0..7).all(|observer| fleet.host_as_seen_by(observer, forgotten_id).is_none()),
+        "the host must stay forgotten"
+    );
 
     // A replay must not reduce the age of a host that is dead but not yet forgotten.
     let dead_id = fleet.id(6);
     fleet.crash(6).run(seconds(200.0));
-    let before: Vec<_> = (0..6).map(|observer| fleet.view(observer, dead_id).map(|view| view.age_hundredths)).collect();
+    let before: Vec<_> =
+        (0..6).map(|observer| fleet.host_as_seen_by(observer, dead_id).map(|view| view.age_hundredths)).collect();
     let receivers: Vec<IpAddr> =
         fleet.live_hosts().filter_map(|host| fleet.member(host)).map(|member| member.address.ip()).collect();
     let from_dead_host: Vec<Datagram> = captured
@@ -208,7 +213,8 @@ fn replayed_traffic_is_rejected_without_side_effects() {
         .cloned()
         .collect();
     check_replay(&mut fleet, &from_dead_host, "from a dead host");
-    let after: Vec<_> = (0..6).map(|observer| fleet.view(observer, dead_id).map(|view| view.age_hundredths)).collect();
+    let after: Vec<_> =
+        (0..6).map(|observer| fleet.host_as_seen_by(observer, dead_id).map(|view| view.age_hundredths)).collect();
     for (before, after) in before.into_iter().zip(after) {
         assert!(after > before, "{before:?} {after:?}");
     }
@@ -301,7 +307,7 @@ fn check_bounded(fleet: &Fleet, hosts: usize) {
 }
 
 #[test]
-fn fake_hosts_do_not_overflow_table_or_evict_real_hosts() {
+fn forged_hosts_do_not_overflow_table_or_evict_real_hosts() {
     let mut fleet = converged_fleet(84, 3, 20.0, 0);
     let mut forger = Forger::new(&mut fleet);
     for datagram in 0..6_000u32 {
@@ -321,7 +327,10 @@ fn fake_hosts_do_not_overflow_table_or_evict_real_hosts() {
         fleet.run_rounds(1);
         check_bounded(&fleet, 3);
         for observer in 0..3 {
-            assert!((0..3).all(|peer| fleet.view(observer, fleet.id(peer)).is_some()), "a real host was evicted");
+            assert!(
+                (0..3).all(|peer| fleet.host_as_seen_by(observer, fleet.id(peer)).is_some()),
+                "a real host was evicted"
+            );
         }
     }
     fleet.assert_converged();
@@ -335,11 +344,15 @@ fn forged_report_intervals_do_not_exclude_live_hosts() {
         for round in 0..10 {
             forger.send_to_all(&mut fleet, &Message::Bundle { records: invented_records(round * 4, 4, 1, interval) });
             let survey = fleet.survey(seconds(2.0), seconds(0.5));
-            assert_eq!((survey.missing, survey.dead), (0, 0), "T = {interval} s, round {round}");
+            assert_eq!(
+                (survey.unavailable_pair_count, survey.dead_pair_count),
+                (0, 0),
+                "T = {interval} s, round {round}"
+            );
         }
         // Forty of sixty hosts claim another T, which becomes the median. Live hosts are judged by the larger T.
         let survey = fleet.survey(seconds(60.0), seconds(1.0));
-        assert_eq!((survey.missing, survey.dead), (0, 0), "T = {interval} s");
+        assert_eq!((survey.unavailable_pair_count, survey.dead_pair_count), (0, 0), "T = {interval} s");
     }
 }
 
@@ -386,7 +399,7 @@ fn replies_to_unverified_addresses_are_not_amplified() {
         let source = SocketAddr::from(([10, 200, 0, rng.below(250) as u8], 1289));
         for bytes in datagrams {
             count(&mut inbound, source.ip(), &bytes);
-            fleet.inject(Datagram { from: source, to: member.address, bytes });
+            fleet.inject_datagram(Datagram { from: source, to: member.address, bytes });
         }
         fleet.run(Duration::from_micros(rng.below(2_000) as u64));
         for datagram in fleet.take_captured_datagrams() {

@@ -28,7 +28,7 @@ echo >>Cargo.toml && show modified .
 "#;
 
 #[test]
-fn commit_is_found_except_in_development_builds() {
+fn version_includes_git_hash_except_in_dev_builds() {
     if Command::new("git").arg("--version").output().is_err() {
         return skip::because("git is not installed");
     }

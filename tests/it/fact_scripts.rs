@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use nix::unistd::geteuid;
 use peermon::facts::{CustomFact, CustomValue};
-use peermon::sensors::programs::{FactProgram, ProgramError, list};
+use peermon::sensors::programs::{FactProgram, ProgramError, list_programs};
 
 use crate::support::trusted;
 
@@ -93,20 +93,20 @@ fn only_executables_are_listed_with_their_intervals() {
     let every_10s = write_script(dir.path(), "b", "# every: 10s\necho a=1");
     let every_1s = write_script(dir.path(), "a", "# every: 1s\necho a=1");
     let default_interval = write_script(dir.path(), "c", "echo a=1");
-    assert_eq!(list(dir.path()), [every_1s.clone(), every_10s.clone(), default_interval.clone()]);
+    assert_eq!(list_programs(dir.path()), [every_1s.clone(), every_10s.clone(), default_interval.clone()]);
     let interval_seconds = |path: &Path| FactProgram::open(path, geteuid().as_raw()).unwrap().interval.as_secs();
     assert_eq!([&every_10s, &every_1s, &default_interval].map(|path| interval_seconds(path)), [10, 5, 60]);
 }
 
 #[test]
-fn backup_copies_do_not_run() {
+fn backup_copies_of_scripts_are_ignored() {
     let Some(dir) = trusted::trusted_tempdir() else { return };
     let paths = ["a.sh", "a.sh~", "a.dpkg-old", "a.rpmsave", "#a#"].map(|name| write_script(dir.path(), name, ""));
-    assert_eq!(list(dir.path()), paths[..1]);
+    assert_eq!(list_programs(dir.path()), paths[..1]);
 }
 
 #[test]
-fn interval_takes_units_and_warns_if_invalid() {
+fn script_interval_accepts_units_and_warns_if_invalid() {
     let Some(dir) = trusted::trusted_tempdir() else { return };
     for (text, seconds, warns) in [("10m", 600, false), ("2H", 7_200, false), ("often", 60, true)] {
         let path = write_script(dir.path(), "a", &format!("# every: {text}"));

@@ -12,7 +12,7 @@ use peermon::model::{HostView, NodeId, OptionalFacts};
 use peermon::sensors::{SystemdSlice, sample};
 
 #[test]
-fn pressure_users_and_flags_reach_peers() {
+fn peers_receive_pressure_metrics_users_and_host_flags() {
     let root = tempfile::tempdir().unwrap();
     let files = [
         ("loadavg", "2.63 1.00 1.42 4/4280 2496732\n"),
@@ -29,7 +29,8 @@ fn pressure_users_and_flags_reach_peers() {
         fs::write(path, text).unwrap();
     }
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
-    let peer_view = |fleet: &Fleet| fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
+    let peer_view =
+        |fleet: &Fleet| fleet.host_as_seen_by(1, fleet.id(0)).expect("the hosts have discovered each other");
     fleet.set_facts(0, sample(root.path(), SystemdSlice::Host)).run_rounds(5);
     let view = peer_view(&fleet);
     assert_eq!(recent_load::from_host(&view), Some(300));
@@ -90,7 +91,7 @@ fn largest_host_facts_reach_peers_unchanged() {
 
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     fleet.set_facts(0, facts.clone()).run_rounds(5);
-    let view = fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
+    let view = fleet.host_as_seen_by(1, fleet.id(0)).expect("the hosts have discovered each other");
     assert_eq!(
         (recent_load::from_host(&view), UserPresence::from_host(&view).map(|presence| presence.users)),
         (Some(u32::MAX), Some(63))

@@ -5,7 +5,7 @@ use std::fs;
 
 use peermon::facts::{Drain, HostFacts};
 use peermon::model::{HostState, HostView};
-use peermon::wire::client::{NOT_REMEMBERED, Reply};
+use peermon::wire::client::{DRAIN_NOT_SAVED_MESSAGE, Reply};
 
 use crate::command::{Outcome, Sandbox, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon};
@@ -52,7 +52,7 @@ fn back_option_reuses_previous_host_if_still_listed() {
 }
 
 #[test]
-fn pool_name_may_follow_at_sign() {
+fn ssh_destination_accepts_pool_name_after_at_sign() {
     let sandbox = Sandbox::new();
     let settings = sandbox.home.path().join(".config/peermon");
     fs::create_dir_all(&settings).unwrap();
@@ -106,7 +106,7 @@ fn all_option_applies_filters_to_ineligible_hosts() {
 }
 
 #[test]
-fn drain_refuses_misspelt_host_as_reason() {
+fn drain_command_rejects_misspelt_host_name() {
     let daemon = FakeDaemon::with_hosts(["gamma", "alpha"].map(crate::rows::host).into());
     for arguments in ["alpah", "Alpah", "root@alpah", "alpah.example.edu", "alpah --until 2h"] {
         check_failure(&run_against(&daemon, &format!("drain {arguments}")), 2, "unknown host", "");
@@ -126,7 +126,8 @@ fn unsaved_drain_change_reports_disk_error() {
         ("Permission denied", "write access"),
         ("timed out", "check the file system"),
     ] {
-        let daemon = FakeDaemon::with_behavior(Behavior::Always(Reply::Refused(format!("{NOT_REMEMBERED}: {error}"))));
+        let daemon =
+            FakeDaemon::with_behavior(Behavior::Always(Reply::Refused(format!("{DRAIN_NOT_SAVED_MESSAGE}: {error}"))));
         check_failure(&run_against(&daemon, "undrain"), 1, &format!("could not be saved: {error}"), hint);
     }
 }

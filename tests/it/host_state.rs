@@ -148,7 +148,7 @@ fn failed_history_save_is_logged() {
 fn history_survives_clock_set_back() {
     let (mut host, start) = (new_host(), peermon::model::Timestamp::ZERO);
     let mut history = peermon::cluster::history::History::new(start, 12, false);
-    history.record(start, [crate::rows::host_with_load("old", 1.0, 4, 8)].into_iter());
+    history.record_host_samples(start, [crate::rows::host_with_load("old", 1.0, 4, 8)].into_iter());
     let file = ciborium::Value::Map(vec![
         ("wall_seconds".into(), (peermon::os::clock::wall_seconds() + 300).into()),
         ("past".into(), history.save().into()),
@@ -224,7 +224,7 @@ fn slot_count_uses_physical_cores_or_warns() {
 }
 
 #[test]
-fn inventory_has_empty_groups_and_no_reserved_keys() {
+fn ansible_inventory_keeps_empty_groups_omits_reserved_keys() {
     let mut host = new_host();
     host.write(".config/peermon/peermon.toml", "[host]\nlabels = ['__ansible_unsafe=x', 'rack=3']\n");
     restart(&mut host);

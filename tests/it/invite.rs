@@ -234,7 +234,7 @@ fn join_transfers_key_and_connects_daemons() {
 }
 
 #[test]
-fn join_over_existing_key_needs_replace_and_keeps_code() {
+fn join_overwrites_existing_key_only_with_replace_flag() {
     let (inviter, joiner) = (Host::new(2, 1).with_key().with_daemon(), Host::new(2, 2).with_key());
     let invitation = inviter.invite("");
     let code_at_host = format!("{}@{}", invitation.code, inviter.address);
@@ -397,7 +397,7 @@ fn idle_and_garbage_connections_do_not_block_joins() {
 }
 
 #[test]
-fn invite_handles_expiry_open_network_and_busy_port() {
+fn invite_fails_on_expiry_missing_key_or_busy_port() {
     let (inviter, keyless_host) = (Host::new(6, 1).with_key().with_daemon(), Host::new(6, 2).with_daemon());
     let invite_outcome = inviter.invite("--expire 1s").wait_for_exit();
     assert_eq!((invite_outcome.stdout.as_str(), invite_outcome.code), ("", Some(5)), "{invite_outcome:?}");

@@ -22,7 +22,7 @@ fn receives_ipv6_datagrams() {
     peer.send_to(b"six", (Ipv6Addr::LOCALHOST, port)).unwrap();
     assert_ne!(poll(&mut poll_fds, PollTimeout::from(30_000_u16)).unwrap(), 0, "no datagram arrived");
     let mut received = Vec::new();
-    sockets.receive(
+    sockets.receive_datagrams(
         &mut ReceiveBuffer::default(),
         10,
         |_| true,

@@ -323,7 +323,7 @@ fn paths_in_macros_and_attributes_are_detected() {
 }
 
 #[test]
-fn import_from_job_caller_to_target_is_detected() {
+fn imports_between_local_and_remote_job_code_are_detected() {
     check_planted(
         "launch/job/caller/remote.rs",
         "use crate::launch::job::target::holder;",

@@ -27,7 +27,7 @@ fn host_table_shows_problems_but_csv_does_not() {
 }
 
 #[test]
-fn problems_change_nagios_state_only_with_checks() {
+fn host_problems_affect_nagios_state_only_with_checks_flag() {
     let live = |names: &[&str]| {
         FakeDaemon::with_hosts(
             troubled_lab::hosts().into_iter().filter(|host| names.contains(&host.name.as_str())).collect(),
@@ -116,7 +116,7 @@ fn metrics_hide_user_names_unless_allowed() {
 #[test]
 fn manual_lists_every_metric() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/monitoring.md")).unwrap();
-    let mut names = metrics::names();
+    let mut names = metrics::metric_names();
     names.retain(|name| !page.contains(&format!("`{}`", name.trim_start_matches("peermon_"))));
     assert!(names.is_empty(), "docs/monitoring.md lacks {names:?}");
 }
@@ -129,7 +129,7 @@ fn saved_problem_events_stay_readable() {
     let (saved, now) = (file.as_map().unwrap()[1].1.as_bytes().unwrap(), Timestamp::from_micros(0));
     let mut history = History::new(now, 24, false).restore_from_bytes(now, saved, Duration::ZERO).unwrap();
     let still_failing = troubled_lab::hosts().into_iter().filter(|host| host.name.as_str() == "gpus");
-    history.record(now.after(STEP_DURATION), still_failing);
+    history.record_host_samples(now.after(STEP_DURATION), still_failing);
     let events = history.query(now.after(STEP_DURATION), &HistoryQuery::Events).events;
     let events: Vec<_> = events.iter().map(|event| format!("{} {} {}", event.name, event.what, event.reason)).collect();
     let expected = [

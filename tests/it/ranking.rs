@@ -12,9 +12,9 @@ use proptest::prelude::*;
 
 use crate::rows::{host, host_with_load};
 
-const BALANCED: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
-const CPU: Policy = Policy::Cpu { delta: Policy::DEFAULT_CPU_DELTA };
-const MEMORY: Policy = Policy::Memory { delta_bytes: Policy::DEFAULT_MEM_DELTA_BYTES };
+const BALANCED: Policy = Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
+const CPU: Policy = Policy::Cpu { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
+const MEMORY: Policy = Policy::Memory { tie_tolerance_bytes: Policy::DEFAULT_MEM_TIE_TOLERANCE_BYTES };
 
 /// Checks that exactly these orders occur over many seeds. An order is the concatenation of the host names.
 #[track_caller]
@@ -24,7 +24,7 @@ fn check_orders(hosts: &[HostView], policy: Policy, expected: &[&str]) {
 }
 
 fn ranked_names(hosts: &[HostView], policy: Policy, seed: u64) -> String {
-    pick_best_hosts(hosts, &SelectionCriteria::any_host(policy), usize::MAX, seed)
+    pick_best_hosts(hosts, &SelectionCriteria::allowing_any_host(policy), usize::MAX, seed)
         .iter()
         .map(|host| host.name.as_str())
         .collect()
@@ -71,7 +71,7 @@ fn cpu_cost_is_load_plus_pending_per_core() {
 }
 
 #[test]
-fn tie_threshold_follows_cheapest_remaining_host() {
+fn ties_are_measured_from_cheapest_unranked_host() {
     // 0.00, 0.08, 0.16 with delta 0.1: when a is taken, b and c are within 0.1 of each other.
     let hosts = [host_with_load("a", 0.0, 1, 8), host_with_load("b", 0.08, 1, 8), host_with_load("c", 0.16, 1, 8)];
     check_orders(&hosts, CPU, &["abc", "acb", "bac"]);
@@ -97,7 +97,7 @@ fn random_policy_treats_all_hosts_equally() {
 }
 
 #[test]
-fn classic_policy_ranks_like_1_1_ignoring_pending_jobs() {
+fn classic_policy_ranks_hosts_like_peermon_1_1() {
     let classic = |key| Policy::Classic { key, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB };
     // both: a -26,800,000; b -17,000,000; c k = floor((8,388,608 + 500,000) / 1,000,000) = 8: -8,000,000; d as c.
     let pending = HostView { pending_hundredths: 800, ..host_with_load("d", 0.0, 8, 8) };
@@ -129,7 +129,8 @@ fn unknown_memory_ranks_last() {
 
 /// Counts how often, over 1000 seeds, a host whose name starts with `prefix` ranks first.
 fn count_first_ranked(hosts: &[HostView], policy: Policy, prefix: &str) -> usize {
-    let first_name = |seed| rank(hosts, &SelectionCriteria::any_host(policy), seed).eligible[0].host.name.to_string();
+    let first_name =
+        |seed| rank(hosts, &SelectionCriteria::allowing_any_host(policy), seed).eligible[0].host.name.to_string();
     (0..1_000).filter(|seed| first_name(*seed).starts_with(prefix)).count()
 }
 
@@ -142,7 +143,7 @@ fn identical_hosts(prefix: &str, count: usize, load: f64, cores: u32, memory_gib
 fn cores_are_capped_at_8_times_median() {
     let hosts = [identical_hosts("node", 3, 0.0, 8, 64), identical_hosts("liar", 1, 0.0, 65_536, 64)].concat();
     let inflated_cores_and_cost = |policy| {
-        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), 1);
         let inflated = *ranking.eligible.iter().find(|ranked| ranked.host.name.as_str() == "liar0").unwrap();
         (inflated.cores, inflated.cost.total())
     };
@@ -153,7 +154,7 @@ fn cores_are_capped_at_8_times_median() {
     assert_eq!(inflated_cores_and_cost(classic).0, 65_536);
     // A capped host keeps its real utilisation, here 32 of 128 cores: (32 * 64/128 + 1) / 64 + 1/64
     let hosts = [identical_hosts("node", 3, 0.0, 8, 64), identical_hosts("server", 1, 32.0, 128, 64)].concat();
-    let ranking = rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1);
+    let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1);
     assert_eq!(ranking.eligible[3].cost.total(), 0.281_25);
 }
 
@@ -182,7 +183,7 @@ fn idle_hosts_are_chosen_in_proportion_to_cores() {
 #[test]
 fn zero_tie_delta_orders_hosts_strictly_by_cost() {
     let hosts = [identical_hosts("node", 30, 0.0, 8, 64), identical_hosts("big", 1, 0.0, 64, 64)].concat();
-    assert_eq!(count_first_ranked(&hosts, Policy::Balanced { delta: 0.0 }, "big"), 1_000);
+    assert_eq!(count_first_ranked(&hosts, Policy::Balanced { tie_tolerance: 0.0 }, "big"), 1_000);
 }
 
 #[test]
@@ -216,7 +217,7 @@ fn excluded_hosts_are_listed_with_reasons() {
             .to_vec(),
         exclude_self: Some(local_host.id),
         max_age: Some(Duration::from_secs(60)),
-        ..SelectionCriteria::any_host(BALANCED)
+        ..SelectionCriteria::allowing_any_host(BALANCED)
     };
     let ranking = rank(&hosts, &criteria, 1);
     assert_eq!(ranking.eligible.iter().map(|ranked| ranked.host.name.as_str()).collect::<Vec<_>>(), ["good"]);
@@ -250,19 +251,19 @@ fn host_with_unusable_address_is_excluded() {
     for address in ["127.0.0.1", "127.0.1.1", "::1", "169.254.9.9", "fe80::1", "0.0.0.0", "::", "224.0.0.1", "ff02::1"]
     {
         let hosts = [host("good"), host_at("odd", address)];
-        let ranking = rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1);
         assert_eq!(ranking.excluded, [(&hosts[1], ExclusionReason::UnusableAddress)], "{address}");
     }
     // Loopback addresses are usable if the whole network runs on one machine, as in the demo.
     let hosts = [host_at("a", "127.0.0.1"), host_at("b", "127.0.0.2"), host_at("c", "::1")];
-    assert_eq!(rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1).excluded, []);
+    assert_eq!(rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1).excluded, []);
 }
 
 fn any_policy() -> impl Strategy<Value = Policy> {
     prop_oneof![
-        (0.0..2.0).prop_map(|delta| Policy::Balanced { delta }),
-        (0.0..2.0).prop_map(|delta| Policy::Cpu { delta }),
-        (0u64..8 << 30).prop_map(|delta_bytes| Policy::Memory { delta_bytes }),
+        (0.0..2.0).prop_map(|delta| Policy::Balanced { tie_tolerance: delta }),
+        (0.0..2.0).prop_map(|delta| Policy::Cpu { tie_tolerance: delta }),
+        (0u64..8 << 30).prop_map(|delta_bytes| Policy::Memory { tie_tolerance_bytes: delta_bytes }),
         Just(Policy::Random),
         prop_oneof![
             Just(ClassicPolicySortKey::Cpu),
@@ -298,7 +299,7 @@ proptest! {
     fn every_host_is_ranked_or_excluded_exactly_once(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
-        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), seed);
+        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed);
         let mut classified: Vec<*const HostView> = ranking.eligible.iter().map(|ranked| std::ptr::from_ref(ranked.host)).collect();
         prop_assert!(ranking.eligible.iter().all(|ranked| ranked.host.is_available()));
         prop_assert!(ranking.excluded.iter().all(|(host, _)| !host.is_available()));
@@ -314,9 +315,9 @@ proptest! {
         hosts in prop::collection::btree_map(0u32..1000, any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
         let mut hosts: Vec<HostView> = hosts.into_iter().map(|(number, row)| HostView { id: host(&format!("n{number}")).id, ..row }).collect();
-        let forwards: Vec<_> = rank(&hosts, &SelectionCriteria::any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
+        let forwards: Vec<_> = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
         hosts.reverse();
-        let backwards: Vec<_> = rank(&hosts, &SelectionCriteria::any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
+        let backwards: Vec<_> = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
         prop_assert_eq!(forwards, backwards);
     }
 
@@ -324,28 +325,28 @@ proptest! {
     fn rank_order_deviates_from_cost_by_at_most_delta(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
-        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), seed);
+        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed);
         for (position, current) in ranking.eligible.iter().enumerate() {
             let remaining = &ranking.eligible[position..];
             let best = remaining.iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total())).unwrap();
             let load = |ranked: &RankedHost<'_>| CPU.cost(ranked.host).total();
             let is_smaller = current.cores < best.cores || current.host.memory_available_mib < best.host.memory_available_mib;
-            let is_as_idle = load(current) <= load(best) + policy.delta() + 1e-9;
+            let is_as_idle = load(current) <= load(best) + policy.tie_tolerance() + 1e-9;
             let is_only_smaller = matches!(policy, Policy::Balanced { .. }) && is_smaller && is_as_idle;
             let best = best.cost.total();
-            prop_assert!(current.cost.total() <= best + policy.delta() || is_only_smaller);
+            prop_assert!(current.cost.total() <= best + policy.tie_tolerance() || is_only_smaller);
             let is_fresh_and_tied = |other: &RankedHost<'_>| {
-                other.host.state == HostState::Fresh && other.cost.total() <= best + policy.delta()
+                other.host.state == HostState::Fresh && other.cost.total() <= best + policy.tie_tolerance()
             };
             prop_assert!(current.host.state == HostState::Fresh || !remaining.iter().any(is_fresh_and_tied));
         }
     }
 
     #[test]
-    fn picked_hosts_are_the_top_of_the_ranking(
+    fn selected_hosts_are_the_highest_ranked(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64, count in 0usize..50,
     ) {
-        let criteria = SelectionCriteria::any_host(policy);
+        let criteria = SelectionCriteria::allowing_any_host(policy);
         let ranked = rank(&hosts, &criteria, seed).eligible;
         let picked = pick_best_hosts(&hosts, &criteria, count, seed);
         prop_assert_eq!(picked.len(), count.min(ranked.len()));
@@ -396,14 +397,14 @@ fn console_user_adds_cost_except_in_classic_policy() {
     );
     let mut facts = HostFacts::default();
     Drain::new("ada", "new disk", 0, None).add_to_facts(&mut facts);
-    let drained = HostView { not_offered: facts.refuses_work, further: facts.metadata_facts, ..occupied.clone() };
+    let drained = HostView { not_offered: facts.refuses_new_jobs, further: facts.metadata_facts, ..occupied.clone() };
     assert_eq!(
-        rank(&[drained], &SelectionCriteria::any_host(BALANCED), 1).excluded[0].1,
+        rank(&[drained], &SelectionCriteria::allowing_any_host(BALANCED), 1).excluded[0].1,
         ExclusionReason::Drained("new disk".to_owned())
     );
     let unavailable = HostView { not_offered: true, ..occupied };
     assert_eq!(
-        rank(&[unavailable], &SelectionCriteria::any_host(BALANCED), 1).excluded[0].1,
+        rank(&[unavailable], &SelectionCriteria::allowing_any_host(BALANCED), 1).excluded[0].1,
         ExclusionReason::ConsoleInUse
     );
 }
@@ -416,10 +417,10 @@ fn thrashing_host_is_excluded_except_in_classic_policy() {
         HostView { further: facts.report_facts, ..host(name) }
     };
     let hosts = [with_pressure("waits", 19), with_pressure("swaps", 20)];
-    let ranking = rank(&hosts, &SelectionCriteria::any_host(BALANCED), 1);
+    let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1);
     assert_eq!((ranking.eligible[0].host.name.as_str(), ranking.eligible.len()), ("waits", 1));
     let reason = ranking.excluded[0].1.to_string();
     assert_eq!(reason, "short of memory: all tasks are stalled 20% of the time");
     let classic = Policy::Classic { key: ClassicPolicySortKey::Cpu, memory_step_kib: 1 };
-    assert_eq!(rank(&hosts, &SelectionCriteria::any_host(classic), 1).eligible.len(), 2);
+    assert_eq!(rank(&hosts, &SelectionCriteria::allowing_any_host(classic), 1).eligible.len(), 2);
 }

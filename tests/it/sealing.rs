@@ -66,7 +66,7 @@ impl Host {
     }
 
     fn receive(&mut self, source: &Member, datagram: &[u8]) -> Result<DecryptedDatagram, RejectReason> {
-        self.session.open(NOW, source.address, datagram)
+        self.session.decrypt_incoming(NOW, source.address, datagram)
     }
 
     fn reply_to_hello(&mut self, source: &Member, hello: &[u8]) -> Vec<u8> {
@@ -123,7 +123,7 @@ fn check_message(
 }
 
 #[test]
-fn members_and_unknown_peers_are_distinguished() {
+fn datagrams_from_known_and_unknown_peers_are_told_apart() {
     let (mut a, mut b) = connected_pair();
     let mut unknown_peer = Host::new(3, 0xc);
     let message = Message::Ping { token: 7 };
@@ -160,7 +160,11 @@ fn unsolicited_or_stale_handshake_reply_is_rejected() {
     let hello = a.hello_to(&b.member);
     let welcome = b.reply_to_hello(&a.member, &hello);
     let after_timeout = NOW.after(Duration::from_secs(6));
-    assert_eq!(a.session.open(after_timeout, b.member.address, &welcome), Err(RejectReason::Unasked), "long after");
+    assert_eq!(
+        a.session.decrypt_incoming(after_timeout, b.member.address, &welcome),
+        Err(RejectReason::Unasked),
+        "long after"
+    );
 }
 
 #[test]
@@ -299,10 +303,10 @@ fn replayed_traffic_is_never_accepted() {
         let datagram = a.seal_for(&b.member, &Message::Bundle { records: vec![report(number)] });
         b.session.add_member(NOW, a.member.clone());
         let now = NOW.after(Duration::from_secs(number.into()));
-        assert!(b.session.open(now, a.member.address, &datagram).is_ok());
+        assert!(b.session.decrypt_incoming(now, a.member.address, &datagram).is_ok());
         captured.push(datagram);
         let hello = a.hello_to(&b.member);
-        assert!(b.session.open(now, a.member.address, &hello).is_ok());
+        assert!(b.session.decrypt_incoming(now, a.member.address, &hello).is_ok());
         captured.push(hello);
     }
     let mut other = Host::new(3, 0xc).with_peer(&a);
@@ -330,7 +334,7 @@ fn replayed_traffic_is_never_accepted() {
 }
 
 #[test]
-fn old_session_loses_membership_after_grace_period() {
+fn replaced_session_counts_as_unknown_after_grace_period() {
     let (mut a, mut b) = connected_pair();
     let mut restarted = Host::new(1, 0xaa);
     b.session.add_member(NOW, restarted.member.clone());
@@ -340,7 +344,7 @@ fn old_session_loses_membership_after_grace_period() {
     check_message(b.receive(&a.member, &new_datagram), &restarted.member, true, &message);
     let later = NOW.after(Duration::from_secs(41));
     let old_datagram = a.seal_for(&b.member, &message);
-    check_message(b.session.open(later, a.member.address, &old_datagram), &a.member, false, &message);
+    check_message(b.session.decrypt_incoming(later, a.member.address, &old_datagram), &a.member, false, &message);
 }
 
 #[test]
@@ -368,16 +372,16 @@ fn nonce_counter_never_repeats_and_reports_exhaustion() {
     let expected: Vec<Vec<u8>> = (0..40u32).map(|counter| counter.to_be_bytes().to_vec()).collect();
     assert_eq!(counters, expected);
 
-    assert!(!a.session.is_exhausted());
-    a.session.skip_to_counter(u32::MAX - 1);
-    assert!(a.session.is_exhausted());
+    assert!(!a.session.is_counter_exhausted());
+    a.session.advance_datagram_counter(u32::MAX - 1);
+    assert!(a.session.is_counter_exhausted());
     let destination = Destination::Member(receivers[0].member.id);
     let seal =
         |a: &mut Host| a.session.seal(NOW, &destination, &Message::Heartbeat).map(|sealed| sealed.datagrams.len());
     assert_eq!([seal(&mut a), seal(&mut a), seal(&mut a)], [Some(1), Some(1), None]);
     assert!(a.session.hello(NOW, receivers[0].member.address).datagrams.is_empty());
     a.session.start_session(NOW, SessionId::new(0xaa).unwrap());
-    assert!(!a.session.is_exhausted());
+    assert!(!a.session.is_counter_exhausted());
     let mut next = a.seal_for(&receivers[0].member, &Message::Heartbeat);
     assert_eq!(next.split_off(4)[..12], [0, 0, 0, 0, 0, 0, 0, 0xaa, 0, 0, 0, 0]);
 }
@@ -427,8 +431,10 @@ fn key_rotation_in_any_order_loses_no_datagram() {
 fn completes_handshake(hosts: &mut [Host], now: Timestamp, initiator: usize, responder: usize) -> bool {
     let (initiator_address, responder_address) = (hosts[initiator].member.address, hosts[responder].member.address);
     let hellos = hosts[initiator].session.hello(now, responder_address).datagrams;
-    hellos.iter().any(|hello| match hosts[responder].session.open(now, initiator_address, hello) {
-        Ok(DecryptedDatagram::Hello { reply }) => hosts[initiator].session.open(now, responder_address, &reply).is_ok(),
+    hellos.iter().any(|hello| match hosts[responder].session.decrypt_incoming(now, initiator_address, hello) {
+        Ok(DecryptedDatagram::Hello { reply }) => {
+            hosts[initiator].session.decrypt_incoming(now, responder_address, &reply).is_ok()
+        }
         Ok(_) | Err(_) => false,
     })
 }
@@ -522,7 +528,7 @@ proptest! {
         order in proptest::collection::vec((any::<prop::sample::Index>(), 0u32..3), 0..100),
     ) {
         let (mut a, mut b) = connected_pair();
-        a.session.skip_to_counter(start);
+        a.session.advance_datagram_counter(start);
         let datagrams: Vec<Vec<u8>> = (0..count).map(|_| a.seal_for(&b.member, &Message::Heartbeat)).collect();
         let mut opened = vec![0; count];
         let delivery_order = order.iter().map(|(index, _)| index.index(count)).chain(0..count).chain(0..count);

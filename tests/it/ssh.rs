@@ -246,7 +246,7 @@ fn start_fake_sshd(last_octet: u8) -> u16 {
 }
 
 #[test]
-fn probe_follows_ssh_config_per_host_and_user() {
+fn sshd_probe_uses_ssh_config_of_each_host_and_user() {
     let daemon = FakeDaemon::with_hosts(lab());
     let (refusing_port, open_port) = (free_port(), start_fake_sshd(2));
     let run = |settings: &[(&str, String)], arguments: &[&str]| -> Outcome {

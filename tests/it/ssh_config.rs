@@ -281,7 +281,7 @@ fn connection_records_one_placement() {
 }
 
 #[test]
-fn failed_selection_warns_and_uses_literal_name() {
+fn alias_warns_and_stays_unresolved_if_no_host_is_chosen() {
     let Some(home) = Home::new().install_or_skip("") else { return };
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
     let mut ssh = home.ssh_command(&daemon, "-G lab");

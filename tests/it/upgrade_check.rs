@@ -29,7 +29,7 @@ fn uniform_network(rejects: Vec<RejectCount>) -> FakeDaemon {
 }
 
 #[test]
-fn reports_incompatible_senders() {
+fn warns_about_peers_with_incompatible_protocol_version() {
     let rejects = [("older_version", 7), ("newer_version", 8), ("not_ours", 9)].map(|(reason, host)| RejectCount {
         reason: reason.into(),
         count: 3,

@@ -45,7 +45,7 @@ fn v2_encrypted_datagrams_match_golden_files() {
         let bytes = read_golden(name, &sealed.datagram);
         assert_eq!(sealed.datagram, bytes, "{name}: sealed again");
         let (mut receiver, source_address) = (sealed.receiver, host_endpoint(7).socket());
-        assert_eq!(receiver.open(Timestamp::ZERO, source_address, &bytes), Ok(sealed.opened), "{name}");
+        assert_eq!(receiver.decrypt_incoming(Timestamp::ZERO, source_address, &bytes), Ok(sealed.opened), "{name}");
     }
 }
 
@@ -323,7 +323,7 @@ fn sealed_datagrams() -> Vec<(&'static str, SealedDatagram)> {
     let keyring = Keyring::parse(KEY).unwrap();
     let [host7_keys, host8_keys] = &keys;
     let hello = || host(&keyring, host7_keys).hello(now, host_endpoint(8).socket()).datagrams.remove(0);
-    let welcome = || match host(&keyring, host8_keys).open(now, host_endpoint(7).socket(), &hello()) {
+    let welcome = || match host(&keyring, host8_keys).decrypt_incoming(now, host_endpoint(7).socket(), &hello()) {
         Ok(DecryptedDatagram::Hello { reply }) => reply,
         other => panic!("a hello: {other:?}"),
     };
@@ -331,7 +331,7 @@ fn sealed_datagrams() -> Vec<(&'static str, SealedDatagram)> {
     let mut initiator = host(&keyring, host8_keys);
     let initiator_hello = initiator.hello(now, host_endpoint(7).socket()).datagrams.remove(0);
     let Ok(DecryptedDatagram::Hello { reply }) =
-        host(&keyring, host7_keys).open(now, host_endpoint(8).socket(), &initiator_hello)
+        host(&keyring, host7_keys).decrypt_incoming(now, host_endpoint(8).socket(), &initiator_hello)
     else {
         panic!("a hello")
     };

@@ -25,7 +25,7 @@ use support::{command, fake_daemon, skip};
 fn new_host_field_appears_in_table_json_and_python() {
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     fleet.set_facts(0, sample(Path::new("/proc"), SystemdSlice::Host)).run_rounds(5);
-    let row = fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
+    let row = fleet.host_as_seen_by(1, fleet.id(0)).expect("the hosts have discovered each other");
     let fact = FACTS.iter().find(|fact| fact.number == u32::MAX).expect("the test-fact feature adds this fact");
     let field = fact.fields[0];
     let Value::Number(number) = field.value(&row) else { panic!("{field} is unknown: {row:?}") };

@@ -37,7 +37,7 @@ fn add_gpus(facts: &mut HostFacts) {
     let list = vec![idle.clone().into_unusable(GpuUnusableReason::Failed), busy, idle.clone(), idle];
     Gpus { trouble: None, list }.add_to_facts(facts);
     let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
-    GpuPublisher::default().publish(Timestamp::from_micros(124_000_000), facts, &[job], 3);
+    GpuPublisher::default().add_reservations_to_facts(Timestamp::from_micros(124_000_000), facts, &[job], 3);
     HealthCheckResult::new(HealthCheckLevel::Warning, "gpu", "GPU 0: failed").add_to_facts(facts);
 }
 
@@ -55,7 +55,7 @@ pub fn hosts() -> Vec<HostView> {
             ..host_with("healthy", |facts| assert_eq!(add_custom_facts(&custom_facts, facts), 2))
         },
         host_with("full", |facts| disks.add_to_facts(facts)),
-        host_with("sick", |facts| assert_eq!(HealthCheckResult::add_all_to(&checks, facts), 0)),
+        host_with("sick", |facts| assert_eq!(HealthCheckResult::add_results_to_facts(&checks, facts), 0)),
         host_with("gpus", add_gpus),
         HostView { not_offered: true, ..with_all_facts(host("drained")) },
         HostView { state: HostState::Dead, ..host_with("crashed", |facts| disks.add_to_facts(facts)) },

@@ -206,7 +206,7 @@ fn commands_suggested_by_demo_work() {
 }
 
 #[test]
-fn demo_shows_reservation_queue_and_seats() {
+fn demo_has_gpu_reservation_queue_and_seat_labels() {
     let demo = Demo::start(4);
     let run = |arguments: &str| {
         String::from_utf8(demo.shell(&format!("'{}' {arguments}", binary().display())).stdout).unwrap()

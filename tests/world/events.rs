@@ -61,12 +61,12 @@ fn start_webhook() -> (String, Receiver<Value>) {
 }
 
 #[test]
-fn follow_fails_at_once_without_a_daemon() {
+fn follow_option_fails_immediately_without_a_daemon() {
     check_failure(&Sandbox::new().run("events --follow --socket /no/such.sock"), 3, "no daemon answers", "");
 }
 
 #[test]
-fn recipes_deliver_each_event_once_across_restarts() {
+fn example_notifiers_send_each_event_once_across_restarts() {
     if skip::unless_root("can mount a file system") || skip::unless_installed(&["/usr/bin/curl"]) {
         return;
     }

@@ -74,7 +74,7 @@ fn history_file_with_dead_host() -> Vec<u8> {
     let mut history = History::new(start, 24, false);
     for sample in 0..1_440_u32 {
         let state = if sample < 720 { HostState::Fresh } else { HostState::Dead };
-        history.record(
+        history.record_host_samples(
             start.after(sample * minute / 12),
             [HostView { state, ..host_with_load("node7", 6.0, 8, 64) }].into_iter(),
         );

@@ -100,7 +100,7 @@ fn library_is_skipped_on_conflict_or_without_python() {
 }
 
 #[test]
-fn library_path_in_image_follows_prefix() {
+fn library_path_under_destdir_depends_on_prefix() {
     let Some(machine) = Machine::new("ada") else { return };
     for (prefix, library_dir) in
         [("/usr", "usr/lib/python3/dist-packages"), ("/usr/local", "usr/local/share/peermon/python")]

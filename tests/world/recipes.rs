@@ -34,7 +34,7 @@ fn recipes() -> Vec<Block> {
 }
 
 #[test]
-fn every_recipe_works() {
+fn documented_shell_recipes_run_successfully() {
     for tool in ["rsync", "git", "clush", "ansible", "parallel", "mpirun", "mpiexec.hydra"] {
         if Command::new(tool).arg("--version").output().is_err() {
             return skip::because(&format!("{tool} is not installed"));

@@ -160,7 +160,7 @@ fn gpu_users_follow_privacy_settings() {
 }
 
 #[test]
-fn failed_card_fails_gpu_check() {
+fn gpu_health_check_names_the_failed_gpu() {
     let gpus = "broken\ngpu T4 15360 0 0 0 0\n";
     let Some(machine) = Workstation::with_settings("[sense]\nchecks.gpu = \"warn\"\n", gpus) else { return };
     machine.wait_until("the check names the card", Duration::from_secs(120), |row| {

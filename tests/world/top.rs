@@ -315,7 +315,9 @@ fn loopback_host_stays_eligible_when_a_peer_expires() {
     let local = HostView { address: [127, 0, 0, 2].into(), ..host_with_load("node1", 0.0, 8, 64) };
     let expired = HostView { address: [0; 4].into(), state: HostState::Dead, ..host_with_load("node2", 0.0, 8, 64) };
     assert_eq!(
-        rank(&[local, expired], &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 0).eligible.len(),
+        rank(&[local, expired], &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 0)
+            .eligible
+            .len(),
         1
     );
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::fleet::{REQUEST_TIMEOUT, SshOptions, failures, report_failure, send_to_all_hosts, summarise_failures};
+use super::fleet::{
+    REQUEST_TIMEOUT, SshOptions, failed_hosts_with_errors, report_failure, send_to_all_hosts, summarise_failures,
+};
 use super::protocol::{AgentReply, AgentRequest};
 use super::remote::{RemoteReply, RemoteRequest};
 use super::store::DataDir;
@@ -26,24 +28,25 @@ pub(crate) fn run(
     // Reload: the previous lock holder may have changed it.
     let mut network = data_dir.load_network()?;
     let transport = ssh.transport(&network);
-    let resolved =
-        selected_hosts.iter().map(|host| network.resolve(&host.clone().with_default_user(ssh.user.as_deref())));
+    let resolved_hosts = selected_hosts
+        .iter()
+        .map(|host| network.resolve_saved_host(&host.clone().with_default_user(ssh.user.as_deref())));
     let mut seen_hosts = BTreeSet::new();
-    let resolved = resolved.filter(|host| seen_hosts.insert(host.to_string()));
-    let hosts: Vec<SshHost> = if selected_hosts.is_empty() { network.hosts.clone() } else { resolved.collect() };
+    let resolved_hosts = resolved_hosts.filter(|host| seen_hosts.insert(host.to_string()));
+    let hosts: Vec<SshHost> = if selected_hosts.is_empty() { network.hosts.clone() } else { resolved_hosts.collect() };
     for host in hosts.iter().filter(|host| !network.hosts.contains(host)) {
         console.info(format_args!("{host} is not in the network"));
     }
     let request = RemoteRequest::new(&AgentRequest::Down { client_port: network.client_port() }, REQUEST_TIMEOUT);
     let outcomes = send_to_all_hosts(&hosts, &request, &transport, "stopping", console)?;
-    let failed = failures(&outcomes);
+    let failed = failed_hosts_with_errors(&outcomes);
     for (host, error) in &failed {
         report_failure(console, host, error);
     }
     let has_failed = |host: &SshHost| failed.iter().any(|(other, _)| *other == host);
     if !selected_hosts.is_empty() {
         network.hosts.retain(|host| !hosts.contains(host) || has_failed(host));
-        data_dir.save(&network)?;
+        data_dir.save_network(&network)?;
     }
     let was_stopped = |reply: &RemoteReply| reply.agent_reply == Some(AgentReply::Ended(true));
     let stopped_count = outcomes.iter().filter(|(_, reply)| reply.as_ref().is_ok_and(was_stopped)).count();
@@ -73,14 +76,14 @@ pub(crate) fn run(
             "removing files",
             console,
         )?;
-        let failed = failures(&outcomes);
+        let failed = failed_hosts_with_errors(&outcomes);
         if let Some(failure) =
             summarise_failures(&failed, hosts.len(), "try again to remove the remaining files; the daemons are down")
         {
             failed.iter().for_each(|(host, error)| report_failure(console, host, error));
             return Err(failure);
         }
-        data_dir.purge();
+        data_dir.remove_network_and_key();
         console.info("removed the deployed program, the cluster key and the host list");
     }
     drop(lock);

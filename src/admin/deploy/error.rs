@@ -33,7 +33,7 @@ pub(crate) enum HostError {
 
 /// Hints by fragment of ssh's output; the first match wins. `<host>` expands to the host name and `<destination>` to
 /// `[user@]host`. Names cannot contain `<`.
-const SSH_HINTS: &[(&str, &str)] = &[
+const SSH_ERROR_HINTS: &[(&str, &str)] = &[
     (
         "IDENTIFICATION HAS CHANGED",
         "confirm the host key change with the administrator, then run ssh-keygen -R <host> and ssh <destination>",
@@ -56,7 +56,7 @@ const SSH_HINTS: &[(&str, &str)] = &[
 ];
 
 /// Hints by fragment of a remote file system error.
-const SYSTEM_HINTS: &[(&str, &str)] = &[
+const FILE_SYSTEM_ERROR_HINTS: &[(&str, &str)] = &[
     ("No space left", "free space in your home directory; see ssh <destination> df -h '~'"),
     ("quota", "free space in your home directory; see ssh <destination> quota -s"),
     ("Read-only", "check whether your home directory is mounted read-only: ssh <destination> findmnt -T '~'"),
@@ -68,7 +68,7 @@ const SYSTEM_HINTS: &[(&str, &str)] = &[
 const NOLOGIN_MESSAGE: &str = "account is currently not available";
 
 /// The hint for [`HostError::ShellReplaced`].
-const SHELL_REPLACED_HINT: &str = "ssh <destination> echo ok must print ok: guard exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) with [ \
+const SHELL_STARTUP_FILE_HINT: &str = "ssh <destination> echo ok must print ok: guard exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) with [ \
  -t 0 ]; a forced command (authorized_keys, ForceCommand) is not supported";
 
 /// The errors that login shells print if sh is missing.
@@ -162,7 +162,7 @@ impl HostError {
         let default_hint = "test the connection: ssh -o BatchMode=yes <destination> true";
         let hint = match self {
             Self::Spawn { .. } => "install the OpenSSH client, or set PEERMON_SSH to its path",
-            Self::Ssh(output) => find_hint(SSH_HINTS, output).unwrap_or(default_hint),
+            Self::Ssh(output) => find_hint(SSH_ERROR_HINTS, output).unwrap_or(default_hint),
             Self::Timeout(_) | Self::BadReply(_) => {
                 "check whether the host is overloaded or its disk is hung: ssh <destination> uptime"
             }
@@ -173,7 +173,7 @@ impl HostError {
             }
             Self::Shell(output) if output.contains(NOLOGIN_MESSAGE) => "choose an account that can log in with -u USER",
             Self::Shell(_) => "the host needs a POSIX sh and dd; test with ssh <destination> sh -c true",
-            Self::ShellReplaced(_) => SHELL_REPLACED_HINT,
+            Self::ShellReplaced(_) => SHELL_STARTUP_FILE_HINT,
             Self::IncompatiblePlatform { target_triple: Some(triple), .. } => {
                 return format!("run packaging/build portable {triple} and put the result next to this executable");
             }
@@ -181,7 +181,7 @@ impl HostError {
                 "build peermon on that platform and run peermon net up from there"
             }
             Self::Failed { kind, lines } => match kind.as_str() {
-                "write" => find_hint(SYSTEM_HINTS, &lines.join("\n")).unwrap_or(default_hint),
+                "write" => find_hint(FILE_SYSTEM_ERROR_HINTS, &lines.join("\n")).unwrap_or(default_hint),
                 "run" if lines.iter().any(|line| line.contains("Permission denied")) => {
                     "check whether your home directory is mounted noexec: ssh <destination> findmnt -T '~'"
                 }
@@ -193,7 +193,7 @@ impl HostError {
                     Some(hint) => return format!("the remote daemon suggests: {}", excerpt(hint, EXCERPT_CHARS_MAX)),
                     None => "check peermon net logs <destination>, then try again",
                 },
-                "more" => SHELL_REPLACED_HINT,
+                "more" => SHELL_STARTUP_FILE_HINT,
                 "cut" => "the connection was interrupted; try again",
                 "linger" => "run ssh <destination> loginctl enable-linger, then try again",
                 "end" => "check whether it is blocked in the kernel: ssh <destination> ps -o stat,wchan,cmd -C peermon",
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn host_names_are_not_expanded_as_placeholders() {
+    fn host_name_resembling_placeholder_is_kept_in_hint() {
         let unknown = HostError::Ssh("Could not resolve hostname x".into());
         let denied = HostError::Ssh("Permission denied".into());
         for name in ["LABHOST3", "HOST", "DESTINATION", "ada@HOST", "DESTINATION@host", "host.destination"] {
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn replaced_shell_and_missing_sh_give_different_errors() {
+    fn shell_rc_problem_and_missing_sh_give_different_errors() {
         let prefix = "sh did not start; a shell startup file may be interfering";
         for (output, expected_message, hint) in [
             ("", prefix.to_owned(), "with [ -t 0 ]"),

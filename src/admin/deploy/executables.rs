@@ -26,48 +26,55 @@ const PORTABLE_ARCHITECTURES: [&str; 2] = ["x86_64", "aarch64"];
 
 /// The executables available for deployment.
 pub(crate) struct Executables {
-    local: Arc<Vec<u8>>,
+    local_executable: Arc<Vec<u8>>,
     /// `uname -sm` of this machine.
     system: String,
     /// The glibc minor version that this executable requires, if any.
     required_glibc_minor: Option<u32>,
     /// The portable builds that are both needed and available, by file name suffix.
-    portable: BTreeMap<String, Arc<Vec<u8>>>,
+    portable_executables: BTreeMap<String, Arc<Vec<u8>>>,
     /// The [`build_id`] of each of these executables.
-    builds: BTreeSet<String>,
+    build_ids: BTreeSet<String>,
 }
 
 impl Executables {
     /// Loads the executables that `hosts` need.
     pub fn for_hosts<'a>(hosts: impl Iterator<Item = &'a HostProfile>) -> Result<Self, Failure> {
-        let local = read_current_exe()?;
-        let required_glibc_minor = find_required_glibc(&local);
-        let (system, builds) = (local_platform()?, BTreeSet::from([build_id(&local)]));
-        let mut executables =
-            Self { local: Arc::new(local), system, required_glibc_minor, portable: BTreeMap::new(), builds };
+        let local_executable = read_current_exe()?;
+        let required_glibc_minor = find_required_glibc(&local_executable);
+        let (system, build_ids) = (local_platform()?, BTreeSet::from([build_id(&local_executable)]));
+        let mut executables = Self {
+            local_executable: Arc::new(local_executable),
+            system,
+            required_glibc_minor,
+            portable_executables: BTreeMap::new(),
+            build_ids,
+        };
         let dirs = portable_build_dirs();
-        for suffix in
-            hosts.filter(|host| !executables.runs_on(host)).filter_map(portable_build_suffix).collect::<Vec<_>>()
+        for suffix in hosts
+            .filter(|host| !executables.local_executable_runs_on(host))
+            .filter_map(portable_build_suffix)
+            .collect::<Vec<_>>()
         {
             // The static build is a fallback for the glibc build.
             for suffix in [suffix.clone(), suffix.replace("-gnu", "-musl")] {
                 let name = format!("peermon-{VERSION}-{suffix}");
                 if let Some(executable) = dirs.iter().find_map(|dir| read_file_if_trusted(&dir.join(&name))) {
-                    executables.portable.entry(suffix).or_insert_with(|| Arc::new(executable));
+                    executables.portable_executables.entry(suffix).or_insert_with(|| Arc::new(executable));
                 }
             }
         }
-        executables.builds.extend(executables.portable.values().map(|executable| build_id(executable)));
+        executables.build_ids.extend(executables.portable_executables.values().map(|executable| build_id(executable)));
         Ok(executables)
     }
 
     /// Whether the executable on `host` is missing, older, or another build of this version that can be replaced.
     ///
     /// Any available build counts as current, because hosts that share a home directory may prefer different ones.
-    pub fn should_replace_on(&self, host: &HostProfile) -> bool {
+    pub fn should_replace_executable_on(&self, host: &HostProfile) -> bool {
         match host.version.as_deref() {
             Some(VERSION) => {
-                !host.build.as_ref().is_some_and(|build| self.builds.contains(build))
+                !host.build_id.as_ref().is_some_and(|build| self.build_ids.contains(build))
                     && self.select_for_host(host).is_ok()
             }
             Some(version) => is_older_version(version, VERSION),
@@ -77,21 +84,24 @@ impl Executables {
 
     /// The executable that runs on `host`.
     pub fn select_for_host(&self, host: &HostProfile) -> Result<Arc<Vec<u8>>, HostError> {
-        if self.runs_on(host) {
-            return Ok(Arc::clone(&self.local));
+        if self.local_executable_runs_on(host) {
+            return Ok(Arc::clone(&self.local_executable));
         }
         let suffix = portable_build_suffix(host);
-        let find_portable =
-            |suffix: &String| self.portable.get(suffix).or_else(|| self.portable.get(&suffix.replace("-gnu", "-musl")));
+        let find_portable = |suffix: &String| {
+            self.portable_executables
+                .get(suffix)
+                .or_else(|| self.portable_executables.get(&suffix.replace("-gnu", "-musl")))
+        };
         if let Some(executable) = suffix.as_ref().and_then(find_portable) {
             return Ok(Arc::clone(executable));
         }
         let (remote, required) = match self.required_glibc_minor {
-            Some(required_minor) if host.system == self.system => {
+            Some(required_minor) if host.os_and_architecture == self.system => {
                 let library = host.glibc_minor.map_or("no glibc".to_owned(), |minor| format!("glibc 2.{minor}"));
-                (format!("{} with {library}", host.system), format!("glibc 2.{required_minor} or newer"))
+                (format!("{} with {library}", host.os_and_architecture), format!("glibc 2.{required_minor} or newer"))
             }
-            Some(_) | None => (host.system.clone(), self.system.clone()),
+            Some(_) | None => (host.os_and_architecture.clone(), self.system.clone()),
         };
         Err(HostError::IncompatiblePlatform {
             remote,
@@ -100,8 +110,8 @@ impl Executables {
         })
     }
 
-    fn runs_on(&self, host: &HostProfile) -> bool {
-        host.system == self.system
+    fn local_executable_runs_on(&self, host: &HostProfile) -> bool {
+        host.os_and_architecture == self.system
             && self
                 .required_glibc_minor
                 .is_none_or(|required_minor| host.glibc_minor.is_some_and(|host_minor| host_minor >= required_minor))
@@ -115,7 +125,7 @@ pub(crate) fn build_id(executable: &[u8]) -> String {
 
 /// The file name suffix of the portable build for `host`.
 fn portable_build_suffix(host: &HostProfile) -> Option<String> {
-    let arch = host.system.strip_prefix("Linux ").filter(|arch| PORTABLE_ARCHITECTURES.contains(arch))?;
+    let arch = host.os_and_architecture.strip_prefix("Linux ").filter(|arch| PORTABLE_ARCHITECTURES.contains(arch))?;
     let library = if host.glibc_minor.is_some_and(|host_minor| host_minor >= GLIBC_MINOR_MIN) { "gnu" } else { "musl" };
     Some(format!("{arch}-linux-{library}"))
 }
@@ -185,16 +195,18 @@ mod tests {
     fn executables() -> Executables {
         let suffixes = ["x86_64-linux-gnu", "x86_64-linux-musl"];
         Executables {
-            local: Arc::new(b"own".to_vec()),
+            local_executable: Arc::new(b"own".to_vec()),
             system: "Linux x86_64".into(),
             required_glibc_minor: Some(34),
-            portable: suffixes.map(|suffix| (suffix.to_owned(), Arc::new(suffix.as_bytes().to_vec()))).into(),
-            builds: suffixes.iter().chain(&["own"]).map(|name| build_id(name.as_bytes())).collect(),
+            portable_executables: suffixes
+                .map(|suffix| (suffix.to_owned(), Arc::new(suffix.as_bytes().to_vec())))
+                .into(),
+            build_ids: suffixes.iter().chain(&["own"]).map(|name| build_id(name.as_bytes())).collect(),
         }
     }
 
     #[test]
-    fn replaces_older_versions_and_other_builds() {
+    fn older_or_differently_built_executable_is_replaced() {
         for (system, version, contents, expected) in [
             ("Linux x86_64", None, None, true),
             ("Linux x86_64", Some("1.9.0"), None, true),
@@ -207,8 +219,8 @@ mod tests {
             ("Linux riscv64", Some(VERSION), Some("other"), false),
         ] {
             let (version, build) = (version.map(str::to_owned), contents.map(|text: &str| build_id(text.as_bytes())));
-            let host = HostProfile { version, build, ..host(system, "glibc 2.36") };
-            assert_eq!(executables().should_replace_on(&host), expected, "{host:?}");
+            let host = HostProfile { version, build_id: build, ..host(system, "glibc 2.36") };
+            assert_eq!(executables().should_replace_executable_on(&host), expected, "{host:?}");
         }
     }
 
@@ -233,15 +245,19 @@ mod tests {
         assert_selection("Linux x86_64", "glibc 2.12", Ok("x86_64-linux-musl"));
         assert_selection("Linux x86_64", "musl libc (x86_64)", Ok("x86_64-linux-musl"));
         assert_selection("Linux x86_64", "sh: ldd: not found", Ok("x86_64-linux-musl"));
-        let arm = "the host runs Linux aarch64, but this executable requires Linux x86_64";
+        let arm_mismatch_message = "the host runs Linux aarch64, but this executable requires Linux x86_64";
         assert_selection(
             "Linux aarch64",
             "glibc 2.36",
-            Err((arm, "packaging/build portable aarch64-unknown-linux-gnu")),
+            Err((arm_mismatch_message, "packaging/build portable aarch64-unknown-linux-gnu")),
         );
-        assert_selection("Linux aarch64", "", Err((arm, "packaging/build portable aarch64-unknown-linux-musl")));
-        let other = "the host runs FreeBSD amd64, but this executable requires Linux x86_64";
-        assert_selection("FreeBSD amd64", "", Err((other, "build peermon on that platform")));
+        assert_selection(
+            "Linux aarch64",
+            "",
+            Err((arm_mismatch_message, "packaging/build portable aarch64-unknown-linux-musl")),
+        );
+        let freebsd_mismatch_message = "the host runs FreeBSD amd64, but this executable requires Linux x86_64";
+        assert_selection("FreeBSD amd64", "", Err((freebsd_mismatch_message, "build peermon on that platform")));
     }
 
     #[test]

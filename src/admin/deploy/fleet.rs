@@ -71,7 +71,7 @@ pub(super) fn send_to_all_hosts<'a>(
 }
 
 /// The hosts that failed, with their errors.
-pub(super) fn failures<'a>(outcomes: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a HostError)> {
+pub(super) fn failed_hosts_with_errors<'a>(outcomes: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a HostError)> {
     outcomes.iter().filter_map(|(host, result)| Some((*host, result.as_ref().err()?))).collect()
 }
 

@@ -12,7 +12,7 @@ use crate::os::net::{listeners, udp};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostProfile {
     /// `uname -sm`
-    pub system: String,
+    pub os_and_architecture: String,
     /// The glibc minor version; `None` without glibc.
     pub glibc_minor: Option<u32>,
     /// The remote user's ID.
@@ -26,13 +26,13 @@ pub(crate) struct HostProfile {
     /// The version of the installed executable.
     pub version: Option<String>,
     /// Its [`build_id`](super::executables::build_id), which agents before 2.1.0 do not report.
-    pub build: Option<String>,
+    pub build_id: Option<String>,
     /// The deployed daemon, if it is running.
     pub daemon: Option<DeployedDaemon>,
     /// UDP ports in use.
-    pub udp_ports: BTreeSet<u16>,
+    pub udp_ports_in_use: BTreeSet<u16>,
     /// TCP ports with a listener.
-    pub tcp_ports: BTreeSet<u16>,
+    pub tcp_ports_in_use: BTreeSet<u16>,
 }
 
 impl HostProfile {
@@ -43,16 +43,20 @@ impl HostProfile {
 
     fn parse(reply: RemoteReply) -> Option<Self> {
         Some(Self {
-            system: reply.get("system")?.to_owned(),
-            glibc_minor: reply.get("libc").and_then(parse_glibc_minor),
-            uid: reply.get("uid")?.parse().ok()?,
-            seed_address: seed_address(reply.get("reached"), reply.get("name")),
-            data_dir: reply.get("folder")?.to_owned(),
-            shared_home_id: reply.get("home").map(str::to_owned),
+            os_and_architecture: reply.first_value_for_keyword("system")?.to_owned(),
+            glibc_minor: reply.first_value_for_keyword("libc").and_then(parse_glibc_minor),
+            uid: reply.first_value_for_keyword("uid")?.parse().ok()?,
+            seed_address: seed_address(reply.first_value_for_keyword("reached"), reply.first_value_for_keyword("name")),
+            data_dir: reply.first_value_for_keyword("folder")?.to_owned(),
+            shared_home_id: reply.first_value_for_keyword("home").map(str::to_owned),
             version: reply.version().map(str::to_owned),
-            build: reply.get("build").map(str::to_owned),
-            udp_ports: reply.values("udp").filter_map(udp::parse_socket).map(|socket| socket.port).collect(),
-            tcp_ports: reply.values("tcp").filter_map(listeners::parse_listening_port).collect(),
+            build_id: reply.first_value_for_keyword("build").map(str::to_owned),
+            udp_ports_in_use: reply
+                .values_for_keyword("udp")
+                .filter_map(udp::parse_socket)
+                .map(|socket| socket.port)
+                .collect(),
+            tcp_ports_in_use: reply.values_for_keyword("tcp").filter_map(listeners::parse_listening_port).collect(),
             daemon: if let Some(AgentReply::Daemon(daemon)) = reply.agent_reply { daemon } else { None },
         })
     }
@@ -89,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_ordered_with_invalid_ones_oldest() {
+    fn invalid_versions_sort_before_valid_versions() {
         for (version, reference) in [
             ("1.9.0", "2.0.0"),
             ("2.0.0-dev", "2.0.0"),

@@ -13,7 +13,7 @@ use crate::config::ssh_hosts::SshHost;
 /// Prints the last `lines` lines of the log on `host`.
 pub(crate) fn run(host: &SshHost, lines: u32, ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let network = load_existing_network(&DataDir::for_current_user()?)?;
-    let host = network.resolve(&host.clone().with_default_user(ssh.user.as_deref()));
+    let host = network.resolve_saved_host(&host.clone().with_default_user(ssh.user.as_deref()));
     let request =
         RemoteRequest::new(&AgentRequest::Logs { client_port: network.client_port(), lines }, REQUEST_TIMEOUT);
     let reply = ssh.transport(&network).send(&host, &request);

@@ -11,7 +11,7 @@ const PORT_BLOCK_COUNT: u32 = 7_000;
 
 /// The distance to the next candidate block after a conflict. It is large enough to skip the first choices of
 /// neighbouring user IDs.
-const PORT_BLOCK_RETRY_STRIDE: u32 = 997;
+const PORT_BLOCKS_BETWEEN_ATTEMPTS: u32 = 997;
 
 /// Candidate blocks to try before giving up.
 const PORT_BLOCK_ATTEMPTS_MAX: u32 = 8;
@@ -54,8 +54,9 @@ impl Ports {
             return Some(apply_requested_ports(ports));
         }
         let uid = hosts.first().map_or(0, |profile| profile.uid);
-        let is_usable =
-            |ports: &Self| !ports.has_overlap() && hosts.iter().all(|profile| ports.are_free_on(profile, requested));
+        let is_usable = |ports: &Self| {
+            !ports.client_port_overlaps_gossip() && hosts.iter().all(|profile| ports.are_free_on(profile, requested))
+        };
         (0..PORT_BLOCK_ATTEMPTS_MAX)
             .map(|attempt| apply_requested_ports(Self::candidate_port_block(uid, attempt)))
             .find(is_usable)
@@ -69,13 +70,13 @@ impl Ports {
     /// Candidate block number `attempt` of user `uid`.
     fn candidate_port_block(uid: u32, attempt: u32) -> Self {
         let gossip = FIRST_PORT
-            + (uid % PORT_BLOCK_COUNT + attempt * PORT_BLOCK_RETRY_STRIDE) % PORT_BLOCK_COUNT * PORTS_PER_BLOCK;
+            + (uid % PORT_BLOCK_COUNT + attempt * PORT_BLOCKS_BETWEEN_ATTEMPTS) % PORT_BLOCK_COUNT * PORTS_PER_BLOCK;
         let port = |number: u32| number.to_string().parse().expect("all blocks are below 32768");
         Self { gossip: port(gossip), client: port(gossip + 2) }
     }
 
     /// Whether the client port equals a gossip port. The protocols differ, but sharing a number is confusing.
-    pub fn has_overlap(&self) -> bool {
+    pub fn client_port_overlaps_gossip(&self) -> bool {
         [self.gossip.get(), self.gossip.next_port()].contains(&self.client.get())
     }
 
@@ -84,10 +85,11 @@ impl Ports {
         let current = profile.daemon.as_ref()?.ports;
         let current_udp = [current.gossip.get(), current.gossip.next_port()];
         let new_udp = [self.gossip.get(), self.gossip.next_port()];
-        if let Some(port) = new_udp.iter().find(|port| !current_udp.contains(port) && profile.udp_ports.contains(port))
+        if let Some(port) =
+            new_udp.iter().find(|port| !current_udp.contains(port) && profile.udp_ports_in_use.contains(port))
         {
             Some(format!("UDP port {port} is in use"))
-        } else if self.client != current.client && profile.tcp_ports.contains(&self.client.get()) {
+        } else if self.client != current.client && profile.tcp_ports_in_use.contains(&self.client.get()) {
             Some(format!("TCP port {} is in use", self.client))
         } else if self.gossip != current.gossip && self.gossip.get() < FIRST_UNPRIVILEGED_PORT && profile.uid != 0 {
             Some(format!("only root can bind UDP port {}", self.gossip))
@@ -99,9 +101,9 @@ impl Ports {
     /// Requested ports are not checked here; the daemon reports a conflict itself.
     fn are_free_on(&self, profile: &HostProfile, requested: RequestedPorts) -> bool {
         let gossip_is_free =
-            || [self.gossip.get(), self.gossip.next_port()].iter().all(|port| !profile.udp_ports.contains(port));
+            || [self.gossip.get(), self.gossip.next_port()].iter().all(|port| !profile.udp_ports_in_use.contains(port));
         (requested.gossip.is_some() || gossip_is_free())
-            && (requested.client.is_some() || !profile.tcp_ports.contains(&self.client.get()))
+            && (requested.client.is_some() || !profile.tcp_ports_in_use.contains(&self.client.get()))
     }
 }
 
@@ -114,8 +116,8 @@ mod tests {
 
     fn profile(uid: u32, udp: &[u16], tcp: &[u16]) -> HostProfile {
         HostProfile {
-            build: None,
-            system: String::new(),
+            build_id: None,
+            os_and_architecture: String::new(),
             glibc_minor: None,
             uid,
             seed_address: None,
@@ -123,8 +125,8 @@ mod tests {
             shared_home_id: None,
             version: None,
             daemon: None,
-            udp_ports: udp.iter().copied().collect(),
-            tcp_ports: tcp.iter().copied().collect(),
+            udp_ports_in_use: udp.iter().copied().collect(),
+            tcp_ports_in_use: tcp.iter().copied().collect(),
         }
     }
 

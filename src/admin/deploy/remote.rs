@@ -143,42 +143,42 @@ impl RemoteReply {
     pub fn parse(stdout: &[u8]) -> Self {
         let text = String::from_utf8_lossy(stdout);
         let reply_lines = text.lines().filter_map(|line| line.strip_prefix(REPLY_PREFIX));
-        let split = |line: &str| {
+        let split_keyword_and_value = |line: &str| {
             let (keyword, rest) = line.split_once(' ').unwrap_or((line, ""));
             (keyword.to_owned(), rest.to_owned())
         };
-        let lines: Vec<(String, String)> = reply_lines.map(split).collect();
+        let lines: Vec<(String, String)> = reply_lines.map(split_keyword_and_value).collect();
         let agent_reply = lines.iter().find(|(keyword, _)| keyword == "answer");
         Self { agent_reply: agent_reply.and_then(|(_, json)| serde_json::from_str(json).ok()), lines }
     }
 
     /// The values of all lines with `keyword`.
-    pub fn values<'a>(&'a self, keyword: &'a str) -> impl Iterator<Item = &'a str> {
+    pub fn values_for_keyword<'a>(&'a self, keyword: &'a str) -> impl Iterator<Item = &'a str> {
         self.lines.iter().filter(move |(line_keyword, _)| line_keyword == keyword).map(|(_, rest)| rest.as_str())
     }
 
     /// The first non-empty value for `keyword`.
-    pub fn get<'a>(&'a self, keyword: &'a str) -> Option<&'a str> {
-        self.values(keyword).find(|rest| !rest.is_empty())
+    pub fn first_value_for_keyword<'a>(&'a self, keyword: &'a str) -> Option<&'a str> {
+        self.values_for_keyword(keyword).find(|rest| !rest.is_empty())
     }
 
     /// Whether a line has `keyword`.
     pub fn has_keyword(&self, keyword: &str) -> bool {
-        self.values(keyword).next().is_some()
+        self.values_for_keyword(keyword).next().is_some()
     }
 
     /// The version of the installed executable.
     pub fn version(&self) -> Option<&str> {
-        self.get("version")?.strip_prefix("peermon ")
+        self.first_value_for_keyword("version")?.strip_prefix("peermon ")
     }
 }
 
 /// The remote command: sh reads a script of `length` bytes, acknowledges it and runs it.
 fn remote_command(length: usize) -> String {
-    let success_case = format!("{SCRIPT_FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
-    let first_line_check =
-        format!("{{ read -r first; case $first in {success_case} *) echo \"echo {REPLY_PREFIX}cut\";; esac; }}");
-    format!("sh -c 'eval \"$(dd ibs=1 obs=65536 count={length} 2>/dev/null | {first_line_check})\"'")
+    let matching_case_arm = format!("{SCRIPT_FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
+    let first_line_check_script =
+        format!("{{ read -r first; case $first in {matching_case_arm} *) echo \"echo {REPLY_PREFIX}cut\";; esac; }}");
+    format!("sh -c 'eval \"$(dd ibs=1 obs=65536 count={length} 2>/dev/null | {first_line_check_script})\"'")
 }
 
 impl SshTransport {
@@ -189,7 +189,7 @@ impl SshTransport {
         let options = options.chain(DEFAULT_SSH_OPTIONS.map(OsString::from));
         let mut ssh = SshCommand::new(&self.program, options, &host.to_string())
             .with_remote_command(&[remote_command(script.len()).into()])
-            .into_process()
+            .into_std_command()
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -203,7 +203,7 @@ impl SshTransport {
         let stdout = read_in_background(ssh.stdout.take(), STDOUT_BYTES_MAX);
         let stderr = read_in_background(ssh.stderr.take(), STDERR_BYTES_MAX);
         let deadline = Instant::now() + request.timeout;
-        let Some((stdout, status)) = wait(&mut ssh, &stdout, deadline) else {
+        let Some((stdout, status)) = wait_for_ssh_exit(&mut ssh, &stdout, deadline) else {
             let _ = ssh.kill();
             let _ = ssh.wait();
             return Err(HostError::Timeout(request.timeout));
@@ -212,8 +212,8 @@ impl SshTransport {
         if let Some(AgentReply::Failed { kind, words: lines }) = reply.agent_reply {
             return Err(HostError::Failed { kind, lines });
         }
-        if let Some(kind) = reply.get("failed") {
-            let lines = reply.values("words").map(str::to_owned).collect();
+        if let Some(kind) = reply.first_value_for_keyword("failed") {
+            let lines = reply.values_for_keyword("words").map(str::to_owned).collect();
             return Err(HostError::Failed { kind: kind.to_owned(), lines });
         }
         if reply.has_keyword("answer") && reply.agent_reply.is_none() {
@@ -253,7 +253,7 @@ fn read_in_background(stream: Option<impl Read + Send + 'static>, max_bytes: u64
 }
 
 /// ssh's output and exit status, or `None` at the deadline.
-fn wait(ssh: &mut Child, stdout: &Receiver<Vec<u8>>, deadline: Instant) -> Option<(Vec<u8>, ExitStatus)> {
+fn wait_for_ssh_exit(ssh: &mut Child, stdout: &Receiver<Vec<u8>>, deadline: Instant) -> Option<(Vec<u8>, ExitStatus)> {
     let remaining = deadline.saturating_duration_since(Instant::now());
     let output = match stdout.recv_timeout(remaining) {
         Ok(output) => output,
@@ -284,10 +284,10 @@ mod tests {
     fn login_banner_in_ssh_reply_is_ignored() {
         let stdout = b"Welcome to node1!\npeermon-net system Linux x86_64\n\xff\npeermon-net kept\npeermon-net udp  a b\n$ \npeermon-net answer {\"ended\":true}\npeermon-net done\n";
         let reply = RemoteReply::parse(stdout);
-        assert_eq!(reply.get("system"), Some("Linux x86_64"));
+        assert_eq!(reply.first_value_for_keyword("system"), Some("Linux x86_64"));
         assert!(reply.has_keyword("kept") && reply.has_keyword("done") && !reply.has_keyword("Welcome"));
-        assert_eq!(reply.values("udp").collect::<Vec<_>>(), [" a b"]);
-        assert_eq!((reply.get("kept"), &reply.agent_reply), (None, &Some(AgentReply::Ended(true))));
+        assert_eq!(reply.values_for_keyword("udp").collect::<Vec<_>>(), [" a b"]);
+        assert_eq!((reply.first_value_for_keyword("kept"), &reply.agent_reply), (None, &Some(AgentReply::Ended(true))));
     }
 
     #[test]

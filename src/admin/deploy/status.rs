@@ -2,7 +2,7 @@
 
 use super::error::HostError;
 use super::fleet::{
-    REQUEST_TIMEOUT, SshOptions, failures, load_existing_network, send_to_all_hosts, summarise_failures,
+    REQUEST_TIMEOUT, SshOptions, failed_hosts_with_errors, load_existing_network, send_to_all_hosts, summarise_failures,
 };
 use super::protocol::{AgentReply, AgentRequest, StatusSummary};
 use super::remote::{RemoteReply, RemoteRequest};
@@ -40,7 +40,7 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     let outcomes = send_to_all_hosts(&network.hosts, &request, &transport, "checking", console)?;
     let rows: Vec<DeploymentStatusRow> =
         outcomes.iter().map(|(host, result)| status_row(host, result, outcomes.len() == 1)).collect();
-    console.print(&table(&rows, console.style()))?;
+    console.print(&table(&rows, console.colour_style()))?;
 
     let count = |state| rows.iter().filter(|row| row.state == state).count();
     let (up, down) = (count(DeployState::Up), count(DeployState::Down));
@@ -63,8 +63,11 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     }
     let restart_hint = "peermon net up restarts them; check peermon net logs HOST for the cause";
     if down == 0
-        && let Some(failure) =
-            summarise_failures(&failures(&outcomes), rows.len(), "fix the errors shown in the table and try again")
+        && let Some(failure) = summarise_failures(
+            &failed_hosts_with_errors(&outcomes),
+            rows.len(),
+            "fix the errors shown in the table and try again",
+        )
     {
         return Err(failure);
     }

@@ -114,7 +114,7 @@ impl DataDir {
     }
 
     /// Saves the network.
-    pub fn save(&self, network: &SavedNetwork) -> Result<(), Failure> {
+    pub fn save_network(&self, network: &SavedNetwork) -> Result<(), Failure> {
         let Some(text) = network.to_json() else { return Ok(()) };
         let path = self.network_file();
         if fs::read_to_string(&path).is_ok_and(|old| old == text) {
@@ -126,12 +126,13 @@ impl DataDir {
     /// Reads the key file, creating it if necessary. Concurrent callers get the same key.
     pub fn load_or_create_key(&self) -> Result<String, Failure> {
         let path = self.key_file();
-        let trusted = secret::TrustedOwners { uid: privileges::current_uid(), gid: None };
+        let trusted_owners = secret::TrustedOwners { uid: privileges::current_uid(), gid: None };
         for _ in 0..KEY_READ_ATTEMPTS {
-            let contents = secret::read(&path, trusted, |text| Keyring::parse(text).is_ok()).map_err(|error| {
-                let hint = error.hint().unwrap_or_else(|| "check the file's owner and permissions".to_owned());
-                Failure::new(Exit::Usage, error, hint)
-            })?;
+            let contents =
+                secret::read(&path, trusted_owners, |text| Keyring::parse(text).is_ok()).map_err(|error| {
+                    let hint = error.hint().unwrap_or_else(|| "check the file's owner and permissions".to_owned());
+                    Failure::new(Exit::Usage, error, hint)
+                })?;
             if let Some(text) = contents {
                 return match Keyring::parse(&text) {
                     Ok(_) => Ok(text.to_string()),
@@ -141,7 +142,7 @@ impl DataDir {
                     }
                 };
             }
-            match atomic_file::create(&path, &new_key_file(&entropy::random_bytes()), None) {
+            match atomic_file::create_secret_file(&path, &new_key_file(&entropy::random_bytes()), None) {
                 Ok(()) => {}
                 // Another host with the same home has just created it.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => thread::sleep(POLL_INTERVAL),
@@ -152,15 +153,15 @@ impl DataDir {
     }
 
     /// Removes the saved network and key. The lock file stays because other processes may be waiting on it.
-    pub fn purge(&self) {
-        remove(&[self.network_file(), self.key_file()], &[self.config_dir()]);
+    pub fn remove_network_and_key(&self) {
+        remove_files_and_empty_dirs(&[self.network_file(), self.key_file()], &[self.config_dir()]);
     }
 
     /// Removes the files that `peermon net up` installed on this host.
     pub fn purge_host_files(&self) {
         let files = [self.executable(), self.key_file(), self.seed_file(), self.0.join("home")];
         let parent = self.0.parent().unwrap_or(&self.0).to_owned();
-        remove(&files, &[self.0.join("bin"), self.config_dir(), self.0.clone(), parent]);
+        remove_files_and_empty_dirs(&files, &[self.0.join("bin"), self.config_dir(), self.0.clone(), parent]);
     }
 
     /// The directory's path.
@@ -211,14 +212,14 @@ impl SavedNetwork {
     }
 
     /// Resolves `host` to a saved entry; a bare host name also matches `user@host`.
-    pub fn resolve(&self, host: &SshHost) -> SshHost {
+    pub fn resolve_saved_host(&self, host: &SshHost) -> SshHost {
         let match_by_name = || self.hosts.iter().find(|known| known.host() == host.to_string());
         self.hosts.iter().find(|known| *known == host).or_else(match_by_name).unwrap_or(host).clone()
     }
 }
 
 /// Removes the files, then those directories that are empty.
-fn remove(files: &[PathBuf], dirs: &[PathBuf]) {
+fn remove_files_and_empty_dirs(files: &[PathBuf], dirs: &[PathBuf]) {
     files.iter().for_each(|file| drop(fs::remove_file(file)));
     dirs.iter().for_each(|dir| drop(fs::remove_dir(dir)));
 }
@@ -244,17 +245,17 @@ mod tests {
         let hosts = ["node1", "ada@node2"].map(|host| host.parse().unwrap()).to_vec();
         let ports = Some(Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() });
         let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()] };
-        data_dir.save(&network).unwrap();
+        data_dir.save_network(&network).unwrap();
         assert_eq!(data_dir.load_network().unwrap(), network);
-        assert_eq!(network.resolve(&"node2".parse().unwrap()).to_string(), "ada@node2");
-        assert_eq!(network.resolve(&"bob@node2".parse().unwrap()).to_string(), "bob@node2");
+        assert_eq!(network.resolve_saved_host(&"node2".parse().unwrap()).to_string(), "ada@node2");
+        assert_eq!(network.resolve_saved_host(&"bob@node2".parse().unwrap()).to_string(), "bob@node2");
         let saved_text = fs::read_to_string(data_dir.network_file()).unwrap();
         for damaged in ["{".to_owned(), saved_text.replace("13000", "65535"), saved_text.replace("13002", "0")] {
             fs::write(data_dir.network_file(), damaged).unwrap();
             assert!(data_dir.load_network().unwrap_err().hint.starts_with("rm "));
         }
         data_dir.load_or_create_key().unwrap();
-        data_dir.purge();
+        data_dir.remove_network_and_key();
         let list_files =
             |path: &Path| -> Vec<_> { fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name()).collect() };
         assert_eq!(list_files(&data_dir.0), ["lock"]);

@@ -62,7 +62,7 @@ pub(crate) fn no_hosts_error(message: &str) -> Failure {
 }
 
 /// A host that has been inspected.
-struct StartingHost {
+struct InspectedHost {
     host: SshHost,
     profile: HostProfile,
 }
@@ -100,7 +100,7 @@ fn bring_up_network(
 ) -> Result<Exit, Failure> {
     let lock = data_dir.lock()?;
     let mut network = data_dir.load_network()?;
-    let hosts = all_hosts(&network, new_hosts, ssh.user.as_deref())?;
+    let hosts = saved_and_new_hosts(&network, new_hosts, ssh.user.as_deref())?;
     let transport = ssh.transport(&network);
     if !ssh.ssh_args.is_empty() {
         network.ssh_args = args_to_strings(&ssh.ssh_args)?;
@@ -112,7 +112,7 @@ fn bring_up_network(
     let mut candidates = Vec::new();
     for (host, result) in send_to_all_hosts(&hosts, &request, &transport, "checking", console)? {
         match result.and_then(HostProfile::from_reply) {
-            Ok(profile) => candidates.push(StartingHost { host: host.clone(), profile }),
+            Ok(profile) => candidates.push(InspectedHost { host: host.clone(), profile }),
             Err(error) => failed.push((host.clone(), error)),
         }
     }
@@ -123,7 +123,7 @@ fn bring_up_network(
         let ports = Ports::choose(requested, network.ports, &profiles).ok_or_else(no_free_ports_error)?;
         validate_ports(ports)?;
         // Never stop a running daemon if its replacement could not bind the new ports.
-        for StartingHost { host, profile } in &candidates {
+        for InspectedHost { host, profile } in &candidates {
             if let Some(error) = ports.find_port_conflict(profile) {
                 let hint = "choose different ports with -p and -l; the running daemons were not changed";
                 return Err(Failure::new(Exit::Usage, format_args!("{host}: {error}"), hint));
@@ -161,7 +161,7 @@ fn bring_up_network(
         network.ports = previous_ports;
     }
     if !network.hosts.is_empty() {
-        data_dir.save(&network)?;
+        data_dir.save_network(&network)?;
     }
     drop(lock);
 
@@ -183,7 +183,7 @@ fn bring_up_network(
     // Some daemons may have exited since they started.
     let up_count = members.len() - (failed.len() - earlier_failure_count);
     if let Some(ports) = network.ports.filter(|_| up_count > 0) {
-        print_usage(ports, &remote_dir, up_count, console);
+        print_network_instructions(ports, &remote_dir, up_count, console);
     }
     let failed: Vec<(&SshHost, &HostError)> = failed.iter().map(|(host, error)| (host, error)).collect();
     let hint = if up_count == 0 {
@@ -202,10 +202,14 @@ fn bring_up_network(
 }
 
 /// The saved hosts followed by the new ones, without duplicates.
-fn all_hosts(network: &SavedNetwork, new_hosts: &[SshHost], user: Option<&str>) -> Result<Vec<SshHost>, Failure> {
+fn saved_and_new_hosts(
+    network: &SavedNetwork,
+    new_hosts: &[SshHost],
+    user: Option<&str>,
+) -> Result<Vec<SshHost>, Failure> {
     let mut hosts = network.hosts.clone();
     for host in new_hosts {
-        let host = network.resolve(&host.clone().with_default_user(user));
+        let host = network.resolve_saved_host(&host.clone().with_default_user(user));
         if !hosts.contains(&host) {
             hosts.push(host);
         }
@@ -231,14 +235,14 @@ fn no_free_ports_error() -> Failure {
 }
 
 fn validate_ports(ports: Ports) -> Result<(), Failure> {
-    if ports.has_overlap() {
+    if ports.client_port_overlaps_gossip() {
         let message = format!("client port {} is also a gossip port", ports.client);
         // At the top of the range, suggest the port below.
-        let free = match ports.gossip.get() {
+        let suggested_port = match ports.gossip.get() {
             high @ 65_533.. => high - 1,
             port => port + 2,
         };
-        return Err(Failure::new(Exit::Usage, message, format_args!("use -l {free}")));
+        return Err(Failure::new(Exit::Usage, message, format_args!("use -l {suggested_port}")));
     }
     Ok(())
 }
@@ -259,12 +263,12 @@ fn fingerprint_seeds_and_key(seed_text: &str, key: &str) -> String {
 /// Starts all hosts. The executable is copied once per shared home directory, and again only if that fails.
 fn start_all_daemons(
     plan: &DeploymentPlan<'_>,
-    candidates: Vec<StartingHost>,
-) -> Vec<(StartingHost, Result<StatusSummary, HostError>)> {
-    let (up_to_date, outdated): (Vec<StartingHost>, Vec<StartingHost>) =
+    candidates: Vec<InspectedHost>,
+) -> Vec<(InspectedHost, Result<StatusSummary, HostError>)> {
+    let (up_to_date, outdated): (Vec<InspectedHost>, Vec<InspectedHost>) =
         candidates.into_iter().partition(|candidate| plan.is_up_to_date(&candidate.profile));
     let mut homes = BTreeSet::new();
-    let (first_per_home, rest): (Vec<StartingHost>, Vec<StartingHost>) = outdated
+    let (first_per_home, rest): (Vec<InspectedHost>, Vec<InspectedHost>) = outdated
         .into_iter()
         .partition(|candidate| candidate.profile.shared_home_id.as_ref().is_none_or(|home| homes.insert(home.clone())));
     let outcomes = parallel::map(&first_per_home, plan.transport.jobs, (plan.console, "starting"), |candidate| {
@@ -299,17 +303,18 @@ impl DeploymentPlan<'_> {
         let matches_plan = |daemon: &DeployedDaemon| {
             daemon.saying.is_some()
                 && Some(&daemon.version) == profile.version.as_ref()
-                && daemon.build == profile.build
+                && daemon.build == profile.build_id
                 && daemon.ports == self.ports
                 && daemon.files == self.files_fingerprint
         };
-        !self.executables.should_replace_on(profile) && profile.daemon.as_ref().is_some_and(matches_plan)
+        !self.executables.should_replace_executable_on(profile) && profile.daemon.as_ref().is_some_and(matches_plan)
     }
 
-    fn start(&self, candidate: &StartingHost, payload: UploadPayload) -> Result<StatusSummary, HostError> {
+    fn start(&self, candidate: &InspectedHost, payload: UploadPayload) -> Result<StatusSummary, HostError> {
         let profile = &candidate.profile;
         let request = self.request.clone();
-        let request = if payload == UploadPayload::Executable && self.executables.should_replace_on(profile) {
+        let request = if payload == UploadPayload::Executable && self.executables.should_replace_executable_on(profile)
+        {
             request.with_executable(self.executables.select_for_host(profile)?)
         } else {
             request
@@ -389,12 +394,12 @@ fn safe_dir_for_hint<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -> &'
     let is_shell_safe_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let is_safe =
         |dir: &&str| dir.starts_with('/') && dir.len() <= EXCERPT_CHARS_MAX && dir.bytes().all(is_shell_safe_byte);
-    let first = reported_dirs.next().filter(is_safe);
-    first.filter(|dir| reported_dirs.all(|other| other == *dir)).unwrap_or(DEFAULT_DATA_DIR)
+    let first_safe_dir = reported_dirs.next().filter(is_safe);
+    first_safe_dir.filter(|dir| reported_dirs.all(|other| other == *dir)).unwrap_or(DEFAULT_DATA_DIR)
 }
 
 /// Prints the shell commands that select the new network.
-fn print_usage(ports: Ports, remote_dir: &str, up_count: usize, console: &Console) {
+fn print_network_instructions(ports: Ports, remote_dir: &str, up_count: usize, console: &Console) {
     let hosts = if up_count == 1 { "1 host is".to_owned() } else { format!("{up_count} hosts are") };
     let is_member = Client::connect(&DaemonSelector::OfPort(ports.client), &Environment::of_process()).is_ok();
     let instruction =
@@ -410,13 +415,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hint_names_remote_dir_only_if_shared_and_shell_safe() {
-        let ada = "/home/ada/.local/share/peermon/net";
+    fn hint_shows_remote_dir_only_if_identical_and_shell_safe() {
+        let ada_data_dir = "/home/ada/.local/share/peermon/net";
         for (reported, expected) in [
-            (&[ada][..], ada),
-            (&[ada, ada], ada),
-            (&[ada, "/tmp/x"], DEFAULT_DATA_DIR),
-            (&["/tmp/x", ada], DEFAULT_DATA_DIR),
+            (&[ada_data_dir][..], ada_data_dir),
+            (&[ada_data_dir, ada_data_dir], ada_data_dir),
+            (&[ada_data_dir, "/tmp/x"], DEFAULT_DATA_DIR),
+            (&["/tmp/x", ada_data_dir], DEFAULT_DATA_DIR),
             (&["/home/a b"], DEFAULT_DATA_DIR),
             (&["/x;id #"], DEFAULT_DATA_DIR),
             (&[&*"/x".repeat(100)], DEFAULT_DATA_DIR),

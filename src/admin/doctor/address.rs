@@ -17,7 +17,7 @@ use crate::os::net::links::LinkState;
 use crate::os::shell;
 
 /// An address and its context on this host.
-struct AddressState<'a> {
+struct AdvertisedAddressInfo<'a> {
     address: IpAddr,
     /// The user explicitly chose this loopback address.
     is_configured_loopback: bool,
@@ -70,8 +70,12 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     let local_addresses = addresses::local_addresses();
     let interface = local_addresses.iter().find(|local| local.address == address).cloned();
     let allowed_networks = config_files.valid_ips.as_ref().ok().map(|(list, _)| list);
-    let state =
-        AddressState { address, is_configured_loopback: bound_address == Some(address), interface, allowed_networks };
+    let state = AdvertisedAddressInfo {
+        address,
+        is_configured_loopback: bound_address == Some(address),
+        interface,
+        allowed_networks,
+    };
     evaluate_address(&state, input.files.valid_ips.path(), &input.reload_command(), &input.restart_command())
 }
 
@@ -86,14 +90,17 @@ fn predict_advertised_address(settings: &DaemonSettings, config_files: &ConfigFi
         allowlist: allowed_networks,
         ..AddressRequirements::default()
     };
-    let advertised =
-        addresses::choose(&daemon::address_preference(settings), &address_requirements, settings.port.get());
+    let advertised = addresses::choose_advertised_addresses(
+        &daemon::address_preference(settings),
+        &address_requirements,
+        settings.port.get(),
+    );
     let advertised = advertised.map_err(|error| error.to_string())?;
     Ok(advertised.address)
 }
 
-fn evaluate_address(state: &AddressState<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
-    let AddressState { address, is_configured_loopback, interface, allowed_networks } = state;
+fn evaluate_address(state: &AdvertisedAddressInfo<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
+    let AdvertisedAddressInfo { address, is_configured_loopback, interface, allowed_networks } = state;
     if address.is_unspecified() {
         return DoctorCheck::Address.skip("no address is advertised yet");
     }
@@ -157,7 +164,7 @@ mod tests {
         expected_text: &str,
     ) {
         let list = NetworkList::new(prefix.map(|line| NetworkList::parse_line(line).unwrap()).into_iter().collect());
-        let state = AddressState {
+        let state = AdvertisedAddressInfo {
             address: address.parse().unwrap(),
             is_configured_loopback: is_configured,
             interface: interface.map(|name| LocalAddress {
@@ -177,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn address_check_requires_allowed_interface_address() {
+    fn address_check_fails_for_disallowed_or_unassigned_address() {
         assert_finding("192.0.2.1", false, Some("eth0"), None, CheckVerdict::Ok, "192.0.2.1 on eth0, all addresses");
         assert_finding("192.0.2.1", false, Some("eth0"), Some("192.0.2"), CheckVerdict::Ok, "accepted by valid_ips");
         assert_finding("192.0.2.1", false, Some("eth0"), Some("192.0.3"), CheckVerdict::Fail, "is not in 'v; x'");

@@ -35,7 +35,7 @@ const INIT_SCRIPT: &str = "/etc/init.d/peermon";
 const LOG_TAIL_BYTES: u64 = 64 << 10;
 
 pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
-    let mut finding = diagnose(input);
+    let mut finding = diagnose_daemon(input);
     if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(port)) = (&input.running, &input.selected_daemon)
         && let Some(deployed_port) =
             deployment::client_port(&input.environment).filter(|deployed_port| deployed_port != port)
@@ -57,7 +57,7 @@ fn missing_deployed_daemon_finding(input: &DoctorInput) -> Finding {
     )
 }
 
-fn diagnose(input: &DoctorInput) -> Finding {
+fn diagnose_daemon(input: &DoctorInput) -> Finding {
     match &input.running {
         Ok(running) => check_running_daemon(input, running),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
@@ -125,7 +125,7 @@ fn check_running_daemon(input: &DoctorInput, running: &RunningDaemon) -> Finding
     if running.is_trusted
         && checkup.is_some()
         && is_state_dir_known
-        && let Some((problem, fix)) = state_dir::find_problem(input)
+        && let Some((problem, fix)) = state_dir::find_state_dir_problem(input)
     {
         return DoctorCheck::Daemon.warn(format!("answers at {endpoint}, but {problem}"), fix);
     }
@@ -178,7 +178,7 @@ fn read_pid_file(error: &ClientError) -> Option<u32> {
 
 /// The socket bound to `port` or `port + 1`.
 fn find_gossip_socket(port: u16) -> Option<UdpSocket> {
-    udp::sockets().into_iter().find(|socket| socket.port == port || socket.port == port + 1)
+    udp::list_sockets().into_iter().find(|socket| socket.port == port || socket.port == port + 1)
 }
 
 /// Explains a missing daemon from port conflicts, the unit state and the log, in that order.
@@ -190,14 +190,14 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
     let log = last_logged_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
     match unit_state(input.daemon_scope) {
         SystemdUnitState::Unknown => {
-            let start = match input.daemon_scope {
+            let start_command = match input.daemon_scope {
                 DaemonScope::System if Path::new(INIT_SCRIPT).exists() => services::service_command("start", "peermon"),
                 DaemonScope::System => {
                     "sudo peermon daemon --detach, or peermon daemon --user --detach for a private network".to_owned()
                 }
                 DaemonScope::User => "peermon daemon --user --detach".to_owned(),
             };
-            DoctorCheck::Daemon.fail(format!("{symptom}, and UDP port {port} is not in use{log}"), start)
+            DoctorCheck::Daemon.fail(format!("{symptom}, and UDP port {port} is not in use{log}"), start_command)
         }
         SystemdUnitState::Stopped => DoctorCheck::Daemon.fail(
             format!("{symptom}: peermon.service is stopped{log}"),
@@ -264,14 +264,14 @@ enum SystemdUnitState {
     Running,
 }
 
-fn unit_state(realm: DaemonScope) -> SystemdUnitState {
+fn unit_state(scope: DaemonScope) -> SystemdUnitState {
     if !has_systemd() {
         return SystemdUnitState::Unknown;
     }
-    let show = ["show", "peermon", "--property=LoadState,ActiveState,Result"];
-    let args: Vec<&str> = match realm {
-        DaemonScope::System => show.to_vec(),
-        DaemonScope::User => ["--user"].into_iter().chain(show).collect(),
+    let systemctl_show_args = ["show", "peermon", "--property=LoadState,ActiveState,Result"];
+    let args: Vec<&str> = match scope {
+        DaemonScope::System => systemctl_show_args.to_vec(),
+        DaemonScope::User => ["--user"].into_iter().chain(systemctl_show_args).collect(),
     };
     tool::capture_output("systemctl", &args, SYSTEMD_COMMAND_TIMEOUT)
         .map_or(SystemdUnitState::Unknown, |output| parse_unit_state(&output))
@@ -287,8 +287,8 @@ fn parse_unit_state(output: &str) -> SystemdUnitState {
     }
 }
 
-fn systemctl_command(realm: DaemonScope, args: &str) -> String {
-    match realm {
+fn systemctl_command(scope: DaemonScope, args: &str) -> String {
+    match scope {
         DaemonScope::System => format!("systemctl {args}"),
         DaemonScope::User => format!("systemctl --user {args}"),
     }

@@ -13,7 +13,7 @@ use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::valid_ips::ValidIpsError;
 use crate::config::values::Port;
-use crate::config::{AllowedFileTypes, FileSource, FileWarning, NotRegularFile};
+use crate::config::{AllowedFileTypes, DefaultOrExplicitPath, FileWarning, NotRegularFile};
 use crate::daemon::{self, FilesError, files_hint, settings_hint};
 use crate::model::NetworkList;
 use crate::os::fs::fuse;
@@ -54,9 +54,9 @@ pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
     let find_blocked_read =
         |running: &RunningDaemon| paths.iter().find_map(|path| running.describe_blocked_reads_under(path));
     let blocked_read_description = input.running.as_ref().ok().and_then(find_blocked_read);
-    let (files, realm, uid) = (input.files.clone(), input.daemon_scope, input.uid);
+    let (files, scope, uid) = (input.files.clone(), input.daemon_scope, input.uid);
     let result =
-        if blocked_read_description.is_some() { None } else { with_timeout(move || read_all(&files, realm, uid)) };
+        if blocked_read_description.is_some() { None } else { with_timeout(move || read_all(&files, scope, uid)) };
     result.unwrap_or_else(|| {
         let dir = seed_file.path().parent().unwrap_or(Path::new("/")).display();
         ConfigFiles {
@@ -70,12 +70,12 @@ pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
     })
 }
 
-fn read_all(files: &FilePaths, realm: DaemonScope, uid: u32) -> ConfigFiles {
+fn read_all(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigFiles {
     for path in [files.seed_file.path(), files.valid_ips.path(), files.key.path()] {
         fuse::wait_until_readable_if_fuse(path);
     }
     let port = Port::GOSSIP;
-    let key = match daemon::load_keyring(&files.key, daemon::trusted_owners(realm, uid)) {
+    let key = match daemon::load_keyring(&files.key, daemon::trusted_owners(scope, uid)) {
         Ok(Some(keyring)) => Ok(KeyStatus::Keys(keyring.key_ids().len())),
         Ok(None) => Ok(KeyStatus::None),
         Err(error) if is_expected_permission_error(&error, uid) => Ok(KeyStatus::Unreadable),
@@ -93,7 +93,7 @@ fn read_all(files: &FilePaths, realm: DaemonScope, uid: u32) -> ConfigFiles {
 /// Reads a regular file. A pipe or device is recorded in `skipped`, because reading it could block or consume the
 /// daemon's input.
 fn read_if_regular_file<T: Default>(
-    file: &FileSource,
+    file: &DefaultOrExplicitPath,
     skipped: &mut Option<PathBuf>,
     read: impl FnOnce(AllowedFileTypes) -> Result<T, FilesError>,
 ) -> Result<T, FilesError> {
@@ -103,7 +103,11 @@ fn read_if_regular_file<T: Default>(
     let is_per_process = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
     let result = if is_per_process { None } else { Some(read(source)) };
     match result {
-        Some(result) if !result.as_ref().err().and_then(io_error).is_some_and(NotRegularFile::is_cause_of) => result,
+        Some(result)
+            if !result.as_ref().err().and_then(underlying_io_error).is_some_and(NotRegularFile::is_cause_of) =>
+        {
+            result
+        }
         Some(_) | None => {
             skipped.get_or_insert_with(|| path.to_owned());
             Ok(T::default())
@@ -112,7 +116,7 @@ fn read_if_regular_file<T: Default>(
 }
 
 /// The underlying I/O error, if any.
-fn io_error(error: &FilesError) -> Option<&io::Error> {
+fn underlying_io_error(error: &FilesError) -> Option<&io::Error> {
     match error {
         FilesError::Secret(SecretError::Unreadable { error, .. })
         | FilesError::SeedFile { error, .. }
@@ -128,11 +132,11 @@ fn io_error(error: &FilesError) -> Option<&io::Error> {
 /// Whether the error is an expected denial: only root and the daemon's user need access.
 fn is_expected_permission_error(error: &FilesError, uid: u32) -> bool {
     let is_other_user = privileges::current_uid() != 0 && privileges::current_uid() != uid;
-    is_other_user && io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+    is_other_user && underlying_io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// The problem and its fix, if root can read a file but the daemon's user cannot.
-fn unreadable_by_daemon(path: &Path, is_key: bool, trusted: TrustedOwners) -> Option<(String, String)> {
+fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted: TrustedOwners) -> Option<(String, String)> {
     let lacks_permission = |file: &fs::Metadata, bit: u32| {
         let shift = match file {
             file if file.uid() == trusted.uid => 6,
@@ -184,9 +188,10 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
         };
     }
     let trusted = daemon::trusted_owners(input.daemon_scope, input.uid);
-    let check_readable = |source: &FileSource, is_key| unreadable_by_daemon(source.path(), is_key, trusted);
+    let check_readable =
+        |source: &DefaultOrExplicitPath, is_key| diagnose_unreadable_file(source.path(), is_key, trusted);
     let FilePaths { seed_file, valid_ips, key, settings } = &input.files;
-    let check_settings_readable = || unreadable_by_daemon(settings, false, trusted);
+    let check_settings_readable = || diagnose_unreadable_file(settings, false, trusted);
     if let Some((problem, fix)) = check_settings_readable()
         .or_else(|| check_readable(seed_file, false))
         .or_else(|| check_readable(valid_ips, false))
@@ -202,7 +207,9 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     }
     let files = &input.files;
     let protected_paths = [&files.settings, files.seed_file.path(), files.valid_ips.path()];
-    if let Some((problem, fix)) = protected_paths.into_iter().find_map(|path| writable_by_others(path, input.uid)) {
+    if let Some((problem, fix)) =
+        protected_paths.into_iter().find_map(|path| diagnose_writable_by_others(path, input.uid))
+    {
         return DoctorCheck::Files.fail(problem, fix);
     }
     let first_warning = |warnings: Option<&Vec<FileWarning>>| warnings.and_then(|list| list.first()).cloned();
@@ -222,17 +229,17 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
         return DoctorCheck::Files
             .skip(format!("{} is a pipe or a device, which only the daemon reads", path.display()));
     }
-    DoctorCheck::Files.ok(summary(input, config_files))
+    DoctorCheck::Files.ok(summarize_config_files(input, config_files))
 }
 
 /// Whether a line's text is safe to print. A compromised daemon could name any file to make root disclose it, so root
 /// quotes only files named by its own daemon or settings.
 fn may_show_file_contents(path: &Path, input: &DoctorInput) -> bool {
-    let known = [input.configured_files.seed_file.path(), input.configured_files.valid_ips.path()];
+    let configured_paths = [input.configured_files.seed_file.path(), input.configured_files.valid_ips.path()];
     let is_root_owned = |dir: &Path| fs::symlink_metadata(dir).is_ok_and(|dir| dir.is_dir() && dir.uid() == 0);
     privileges::current_uid() != 0
         || input.is_current_users_daemon()
-        || known.contains(&path) && path.parent().is_some_and(is_root_owned)
+        || configured_paths.contains(&path) && path.parent().is_some_and(is_root_owned)
 }
 
 fn redacted_warning(warning: &FileWarning) -> String {
@@ -243,13 +250,13 @@ fn redacted_warning(warning: &FileWarning) -> String {
     )
 }
 
-fn summary(input: &DoctorInput, config_files: &ConfigFiles) -> String {
+fn summarize_config_files(input: &DoctorInput, config_files: &ConfigFiles) -> String {
     let seeds = match &config_files.seeds {
         Ok((Some(seeds), _)) if seeds.len() == 1 => "1 seed host".to_owned(),
         Ok((Some(seeds), _)) => format!("{} seed hosts", seeds.len()),
         Ok((None, _)) | Err(_) => "no machines file".to_owned(),
     };
-    let prefixes = match &config_files.valid_ips {
+    let allowed_networks_text = match &config_files.valid_ips {
         Ok((list, _)) if !list.is_empty() => "valid_ips",
         Ok(_) | Err(_) => "no valid_ips (all are accepted)",
     };
@@ -260,11 +267,11 @@ fn summary(input: &DoctorInput, config_files: &ConfigFiles) -> String {
         Ok(KeyStatus::None) | Err(_) => "no key",
     };
     let dir = input.files.settings.parent().unwrap_or(Path::new("/"));
-    format!("{}: {seeds}, {prefixes}, {key}", dir.display())
+    format!("{}: {seeds}, {allowed_networks_text}, {key}", dir.display())
 }
 
 /// The problem and its fix, if other users can modify or replace the file.
-fn writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
+fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
     let is_untrusted = |owner: u32| owner != 0 && owner != uid && owner != privileges::current_uid();
     let display_path = path.display();
     // World-writable devices such as /dev/null are harmless.
@@ -356,13 +363,13 @@ mod tests {
         ] {
             set_mode(&file, file_mode);
             set_mode(dir.path(), dir_mode);
-            let finding = writable_by_others(&file, own_uid);
+            let finding = diagnose_writable_by_others(&file, own_uid);
             assert_eq!(finding.is_some(), expected_text.is_some(), "{finding:?}");
             if let (Some((problem, fix)), Some(expected_text)) = (finding, expected_text) {
                 assert!(problem.contains(expected_text) && fix.starts_with("chmod go-w "), "{problem}, {fix}");
             }
         }
-        assert_eq!(writable_by_others(&dir.path().join("none"), own_uid), None);
+        assert_eq!(diagnose_writable_by_others(&dir.path().join("none"), own_uid), None);
     }
 
     #[test]
@@ -370,7 +377,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("machines.txt");
         let is_skipped = |path: &Path| {
-            let (mut skipped, source) = (None, FileSource::Default(path.to_owned()));
+            let (mut skipped, source) = (None, DefaultOrExplicitPath::Default(path.to_owned()));
             let read = |text| daemon::load_seeds(&source, text, Port::GOSSIP);
             read_if_regular_file(&source, &mut skipped, read).unwrap();
             skipped.is_some()

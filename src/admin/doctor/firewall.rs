@@ -14,7 +14,7 @@ const FIREWALL_COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 const IPTABLES_PROGRAMS: [&str; 2] = ["iptables", "iptables-legacy"];
 
 /// The command that opens `port` and `port + 1`.
-pub(crate) fn open_ports_command(port: u16, realm: DaemonScope) -> String {
+pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
     let second_port = port + 1;
     if fs::read_to_string("/etc/ufw/ufw.conf").is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes")) {
         return format!("ufw allow {port}:{second_port}/udp");
@@ -26,7 +26,7 @@ pub(crate) fn open_ports_command(port: u16, realm: DaemonScope) -> String {
     }
     let accept = format!("udp dport {port}-{second_port} accept");
     let rules = tool::capture_output("nft", &["list", "ruleset"], FIREWALL_COMMAND_TIMEOUT);
-    if let Some(chain) = rules.as_deref().and_then(blocking_chain) {
+    if let Some(chain) = rules.as_deref().and_then(find_blocking_nft_chain) {
         return format!("nft insert rule {chain} {accept}");
     }
     // nft does not list legacy iptables rules. Only root can list either kind.
@@ -45,7 +45,7 @@ pub(crate) fn open_ports_command(port: u16, realm: DaemonScope) -> String {
             "open UDP {port}-{second_port} in the firewall between the hosts; no local rule blocks incoming traffic"
         );
     }
-    match realm {
+    match scope {
         DaemonScope::System => {
             format!("sudo nft insert rule inet filter input {accept}; run sudo peermon doctor to find the exact chain")
         }
@@ -88,7 +88,7 @@ fn find_chain_blocking_input<'a, 'b>(chains: &'b [FirewallChain<'a>]) -> Option<
 }
 
 /// `FAMILY TABLE CHAIN` of the first blocking input chain in the output of `nft list ruleset`.
-fn blocking_chain(rules: &str) -> Option<String> {
+fn find_blocking_nft_chain(rules: &str) -> Option<String> {
     let mut table = "";
     let mut chains: Vec<FirewallChain<'_>> = Vec::new();
     for line in rules.lines().map(str::trim) {
@@ -146,15 +146,15 @@ mod tests {
 
     #[test]
     fn nftables_chain_that_blocks_input_is_found() {
-        let open = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy accept;\n\t}\n}\n";
-        assert_eq!(blocking_chain(open), None);
-        assert_eq!(blocking_chain(""), None);
-        let strict = open.replace("policy accept", "policy drop");
-        assert_eq!(blocking_chain(&strict).as_deref(), Some("inet filter input"));
+        let accept_all_rules = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy accept;\n\t}\n}\n";
+        assert_eq!(find_blocking_nft_chain(accept_all_rules), None);
+        assert_eq!(find_blocking_nft_chain(""), None);
+        let blocking_rules = accept_all_rules.replace("policy accept", "policy drop");
+        assert_eq!(find_blocking_nft_chain(&blocking_rules).as_deref(), Some("inet filter input"));
         let jumps = "table ip nat {\n\tchain PREROUTING {\n\t\ttype nat hook prerouting priority dstnat; policy accept;\n\t}\n}\n\
                      table ip lab {\n\tchain refuse {\n\t\treject\n\t}\n\tchain in {\n\
                      \t\ttype filter hook input priority 0; policy accept;\n\t\tjump refuse\n\t}\n}\n";
-        assert_eq!(blocking_chain(&format!("{open}{jumps}")).as_deref(), Some("ip lab in"));
+        assert_eq!(find_blocking_nft_chain(&format!("{accept_all_rules}{jumps}")).as_deref(), Some("ip lab in"));
         // Drops on another hook, for TCP only, or inside a comment.
         let output_hook = "\ttype filter hook output priority 0; policy drop;\n";
         for harmless in [output_hook, "\ttcp dport 22 drop\n", "\tudp dport 53 accept comment \"or drop\"\n"] {
@@ -162,7 +162,7 @@ mod tests {
             let hook =
                 if harmless == output_hook { "" } else { "\ttype filter hook input priority 0; policy accept;\n" };
             let rules = format!("table inet lab {{\n\tchain {chain} {{\n\t{hook}\t{harmless}\t}}\n}}\n");
-            assert_eq!(blocking_chain(&rules), None, "{rules}");
+            assert_eq!(find_blocking_nft_chain(&rules), None, "{rules}");
         }
     }
 
@@ -206,10 +206,10 @@ table ip filter {
 
     #[test]
     fn firewall_check_ignores_docker_forward_rules() {
-        assert_eq!(blocking_chain(DOCKER), None);
+        assert_eq!(find_blocking_nft_chain(DOCKER), None);
         let rule = "\t\ttcp dport 22";
-        let strict = DOCKER.replace(rule, &format!("\t\tudp dport 1-65535 drop\n{rule}"));
-        assert_eq!(blocking_chain(&strict).as_deref(), Some("ip filter INPUT"));
+        let blocking_rules = DOCKER.replace(rule, &format!("\t\tudp dport 1-65535 drop\n{rule}"));
+        assert_eq!(find_blocking_nft_chain(&blocking_rules).as_deref(), Some("ip filter INPUT"));
     }
 
     #[test]

@@ -17,7 +17,7 @@ const RESTART_GRACE_SECONDS: u64 = 10;
 
 pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
     let Ok(running) = &input.running else { return DoctorCheck::Duplicates.skip(NO_DAEMON_MESSAGE) };
-    match peer_addressing_duplicate(running).filter(|_| !running.status.twin) {
+    match peer_that_sees_duplicate_host(running).filter(|_| !running.status.twin) {
         Some(peer) => DoctorCheck::Duplicates.fail(
             format!(
                 "{peer} sends traffic here that is meant for another daemon at {}: a cloned machine or a \
@@ -36,13 +36,16 @@ const CLONED_MACHINE_FIX: &str =
 
 /// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
 /// this host's address.
-pub(crate) fn peer_addressing_duplicate(running: &RunningDaemon) -> Option<&HostName> {
+pub(crate) fn peer_that_sees_duplicate_host(running: &RunningDaemon) -> Option<&HostName> {
     let peers = &running.checkup.as_ref()?.peers;
-    let before = decryption_failures(&running.rejects_before_probe).map_or(0, |reject| reject.count);
-    let after = decryption_failures(&running.status.rejects).filter(|reject| reject.count > before)?;
+    let failure_count_before_probe =
+        decryption_failures(&running.reject_counts_before_probe).map_or(0, |reject| reject.count);
+    let failures_after_probe =
+        decryption_failures(&running.status.rejects).filter(|reject| reject.count > failure_count_before_probe)?;
     let is_past_grace_period = running.status.up_seconds >= RESTART_GRACE_SECONDS;
-    let is_rejected_peer =
-        |peer: &&PeerFinding| peer.reach == Reachability::OnlyAnswers && after.last_sender == Some(peer.address);
+    let is_rejected_peer = |peer: &&PeerFinding| {
+        peer.reach == Reachability::OnlyAnswers && failures_after_probe.last_sender == Some(peer.address)
+    };
     peers.iter().filter(|_| is_past_grace_period).find(is_rejected_peer).map(|peer| &peer.name)
 }
 
@@ -263,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn old_version_warning_ends_when_sender_joins() {
+    fn old_version_warning_ends_once_that_host_joins_cluster() {
         let rejects = [RejectCount {
             reason: OLDER_VERSION_REJECT_REASON.into(),
             count: 4,
@@ -285,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn mixed_version_or_interval_warning_names_a_host() {
+    fn mixed_version_or_interval_warning_gives_example_host() {
         let interval = |hundredths, hosts| IntervalInUse { hundredths, hosts, example: "c".parse().unwrap() };
         let hosts = [host(1, "a"), host(2, "b"), HostView { software: "1.9".into(), ..host(3, "c") }];
         let finding = evaluate_versions_and_intervals(&hosts, &[interval(2_000, 3)]);

@@ -12,12 +12,12 @@ use crate::cli::render::units;
 use crate::cli::settings::default_daemon;
 use crate::client::{Client, ClientError, DaemonEndpoint, DaemonSelector, HostTable, Port};
 use crate::cluster::gossip::CONNECTIVITY_TEST_COOLDOWN;
-use crate::config::client::{DaemonSelectionLayer, EnvVariableError, read_files};
+use crate::config::client::{DaemonPortOrSocket, EnvVariableError, read_settings_files};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::SettingsFileError;
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{
-    DaemonConfigSources, DaemonSettings, Environment, FileSettings, FileSource, FileWarning, deployment,
+    DaemonConfigSources, DaemonSettings, DefaultOrExplicitPath, Environment, FileSettings, FileWarning, deployment,
 };
 use crate::model::{BlockedOperation, Checkup, DaemonStatus, FileInUse, RejectCount};
 use crate::os::clock;
@@ -32,7 +32,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(2_000);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The fix for a daemon that does not belong to root, peermon or this user.
-const ASK_OWNER_FIX: &str = "ask the daemon's owner to restart it";
+const ASK_OWNER_TO_RESTART_HINT: &str = "ask the daemon's owner to restart it";
 
 /// The state that all checks share.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub(crate) struct RunningDaemon {
     /// Its status after the probe.
     pub status: DaemonStatus,
     /// Its reject counters before the probe.
-    pub rejects_before_probe: Vec<RejectCount>,
+    pub reject_counts_before_probe: Vec<RejectCount>,
     pub table: HostTable,
     /// `None` if the daemon is too old to support checkups.
     pub checkup: Option<Checkup>,
@@ -110,24 +110,24 @@ impl RunningDaemon {
 #[derive(Clone, Debug)]
 pub(crate) struct FilePaths {
     pub settings: PathBuf,
-    pub seed_file: FileSource,
-    pub valid_ips: FileSource,
-    pub key: FileSource,
+    pub seed_file: DefaultOrExplicitPath,
+    pub valid_ips: DefaultOrExplicitPath,
+    pub key: DefaultOrExplicitPath,
 }
 
 impl DoctorInput {
     /// Queries the daemon, which starts its connectivity probe, and locates its files.
     pub fn collect(
-        target: DaemonSelectionLayer,
+        target: DaemonPortOrSocket,
         private: bool,
         console: &Console,
     ) -> Result<(Self, Option<Client>), EnvVariableError> {
         let environment = Environment::of_process();
-        let (client_files, client_settings) = match read_files(&environment) {
+        let (client_files, client_settings) = match read_settings_files(&environment) {
             Ok((files, warnings)) => (files, Ok(warnings)),
             Err(error) => (FileSettings::default(), Err(error)),
         };
-        let selected_daemon = DaemonSelector::configured(target, &environment, &client_files.client)?
+        let selected_daemon = DaemonSelector::resolve_if_configured(target, &environment, &client_files.client)?
             .unwrap_or_else(|| default_daemon(&environment, console));
         let (running, client) = match query_daemon(&selected_daemon, &environment) {
             Ok((running, client)) => (Ok(running), Some(client)),
@@ -136,7 +136,7 @@ impl DoctorInput {
         // A daemon named with --socket may be untrusted and must not choose which files root opens.
         let trusted = running.as_ref().ok().filter(|running| running.is_trusted);
         let checkup = trusted.and_then(|running| running.checkup.as_ref());
-        let deployment = deployment::directory(&environment).filter(|directory| match checkup {
+        let deployment = deployment::deployment_dir(&environment).filter(|directory| match checkup {
             Some(checkup) => Path::new(OsStr::from_bytes(&checkup.settings.path)).starts_with(directory),
             None => {
                 running.is_err()
@@ -164,8 +164,8 @@ impl DoctorInput {
             environment: environment.clone(),
         };
         let settings = read_settings(&source, running.as_ref().ok());
-        let files = FilePaths::find(checkup, settings.as_ref().ok(), daemon_scope, &environment);
-        let configured_files = FilePaths::find(None, settings.as_ref().ok(), daemon_scope, &environment);
+        let files = FilePaths::resolve_paths(checkup, settings.as_ref().ok(), daemon_scope, &environment);
+        let configured_files = FilePaths::resolve_paths(None, settings.as_ref().ok(), daemon_scope, &environment);
         let uid = uid.unwrap_or_else(default_uid);
         Ok((
             Self {
@@ -270,7 +270,9 @@ impl DoctorInput {
     pub fn reload_command(&self) -> String {
         match (self.daemon_scope, &self.running) {
             (DaemonScope::System, _) if is_system_service_installed() => services::service_command("reload", "peermon"),
-            (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => ASK_OWNER_FIX.to_owned(),
+            (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => {
+                ASK_OWNER_TO_RESTART_HINT.to_owned()
+            }
             (DaemonScope::System | DaemonScope::User, Ok(running)) => format!("kill -HUP {}", running.status.pid),
             (DaemonScope::System | DaemonScope::User, Err(_)) => "start the daemon".to_owned(),
         }
@@ -282,7 +284,9 @@ impl DoctorInput {
             (DaemonScope::System, _) if is_system_service_installed() => {
                 services::service_command("restart", "peermon")
             }
-            (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => ASK_OWNER_FIX.to_owned(),
+            (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => {
+                ASK_OWNER_TO_RESTART_HINT.to_owned()
+            }
             (DaemonScope::System | DaemonScope::User, Ok(running)) => {
                 format!("kill {} and start the daemon again", running.status.pid)
             }
@@ -323,9 +327,12 @@ fn query_daemon(
         Err(error) => return Err(error),
     };
     let is_probe_stale = checkup.as_ref().is_some_and(|checkup| probe_age(checkup) > clock::now().since(requested_at));
-    let rejects_before_probe = status.rejects.clone();
+    let reject_counts_before_probe = status.rejects.clone();
     let (endpoint, is_trusted) = (client.daemon().clone(), client.is_trusted());
-    Ok((RunningDaemon { endpoint, status, rejects_before_probe, table, checkup, is_trusted, is_probe_stale }, client))
+    Ok((
+        RunningDaemon { endpoint, status, reject_counts_before_probe, table, checkup, is_trusted, is_probe_stale },
+        client,
+    ))
 }
 
 /// The age of the probe at the time of the reply.
@@ -362,15 +369,15 @@ fn fallback_daemon_scope(private: bool, selected_daemon: &DaemonSelector, enviro
         let paths = DaemonPaths::for_scope(daemon_scope, environment);
         paths.is_some_and(|paths| paths.settings.parent().is_some_and(Path::exists))
     };
-    let only_private =
+    let has_only_user_config =
         privileges::current_uid() != 0 && !has_config_dir(DaemonScope::System) && has_config_dir(DaemonScope::User);
     let is_selected = || *selected_daemon != DaemonSelector::default() && has_user_scope_key(environment);
-    if private || only_private || is_selected() { DaemonScope::User } else { DaemonScope::System }
+    if private || has_only_user_config || is_selected() { DaemonScope::User } else { DaemonScope::System }
 }
 
 impl FilePaths {
     /// Prefers the paths that the daemon reports, then the settings, then the defaults.
-    fn find(
+    fn resolve_paths(
         checkup: Option<&Checkup>,
         settings: Option<&DaemonSettings>,
         daemon_scope: DaemonScope,
@@ -378,7 +385,11 @@ impl FilePaths {
     ) -> Self {
         let path = |file: &FileInUse| PathBuf::from(OsStr::from_bytes(&file.path));
         let source = |file: &FileInUse| {
-            if file.named { FileSource::Explicit(path(file)) } else { FileSource::Default(path(file)) }
+            if file.named {
+                DefaultOrExplicitPath::Explicit(path(file))
+            } else {
+                DefaultOrExplicitPath::Default(path(file))
+            }
         };
         let paths = DaemonPaths::for_scope(daemon_scope, environment);
         let default_settings = paths.as_ref().map(|paths| paths.settings.clone()).unwrap_or_default();
@@ -397,7 +408,7 @@ impl FilePaths {
             },
             (None, None) => {
                 let default_source = |path: fn(&DaemonPaths) -> &PathBuf| {
-                    FileSource::Default(paths.as_ref().map(|paths| path(paths).clone()).unwrap_or_default())
+                    DefaultOrExplicitPath::Default(paths.as_ref().map(|paths| path(paths).clone()).unwrap_or_default())
                 };
                 Self {
                     settings: default_settings,

@@ -54,15 +54,18 @@ pub(crate) fn check_dropped_datagrams(input: &DoctorInput) -> Finding {
         (socket.port == port || socket.port == port + 1)
             && bound_address.is_none_or(|bound_address| bound_address == socket.address)
     };
-    let dropped: u64 =
-        udp::sockets().iter().filter(|socket| is_gossip_socket(socket)).map(|socket| socket.dropped_datagrams).sum();
+    let dropped: u64 = udp::list_sockets()
+        .iter()
+        .filter(|socket| is_gossip_socket(socket))
+        .map(|socket| socket.dropped_datagrams)
+        .sum();
     let dropped = dropped.max(running.status.kernel_drops);
     evaluate_dropped_datagrams(
         dropped,
         running.status.datagrams_in,
         running.status.send_errors,
         running.status.datagrams_out,
-        udp::counters(),
+        udp::read_counters(),
     )
 }
 
@@ -172,21 +175,21 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
             .or(row.filter(|_| configured.memory).and_then(|row| row.memory_total_mib)),
         ..sample.clone()
     };
-    const NO_WORK_MESSAGE: &str = "the host receives no work";
-    const RANKS_LAST_MESSAGE: &str = "the host ranks last by memory";
+    const HOST_GETS_NO_JOBS_MESSAGE: &str = "the host receives no work";
+    const HOST_RANKS_LAST_MESSAGE: &str = "the host ranks last by memory";
     let metrics = [
         (
             "load",
             "loadavg",
-            NO_WORK_MESSAGE,
+            HOST_GETS_NO_JOBS_MESSAGE,
             sample.load.load1_hundredths.is_some(),
             row.map(|row| row.load1_hundredths.is_some()),
         ),
-        ("cores", "cpuinfo", NO_WORK_MESSAGE, sample.cores.is_some(), row.map(|row| row.cores.is_some())),
+        ("cores", "cpuinfo", HOST_GETS_NO_JOBS_MESSAGE, sample.cores.is_some(), row.map(|row| row.cores.is_some())),
         (
             "memory",
             "meminfo",
-            RANKS_LAST_MESSAGE,
+            HOST_RANKS_LAST_MESSAGE,
             sample.memory_total_mib.is_some(),
             row.map(|row| row.memory_total_mib.is_some()),
         ),
@@ -316,7 +319,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
     let name = running.map_or_else(|| "localhost".to_owned(), |running| running.status.name.to_string());
     let port = EffectiveConfig::for_destination(OsStr::new("ssh"), &[], &name).port;
     let address = SocketAddr::new(address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), port);
-    let find_listener = || Some(listeners::find(address).ok()?.first().copied());
+    let find_listener = || Some(listeners::find_listeners(address).ok()?.first().copied());
     let Some(mut listener) = find_listener() else {
         return DoctorCheck::Sshd.skip("cannot read /proc/net/tcp");
     };
@@ -325,18 +328,18 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
         thread::sleep(SSHD_ACCEPT_TIMEOUT);
         listener = find_listener().flatten();
     }
-    let holder = listener.and_then(|listener| processes::find_socket_holder(listener.inode));
-    evaluate_sshd(address, listener, holder)
+    let listening_process = listener.and_then(|listener| processes::find_socket_holder(listener.inode));
+    evaluate_sshd(address, listener, listening_process)
 }
 
-fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, holder: Option<Process>) -> Finding {
+fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_process: Option<Process>) -> Finding {
     let Some(Listener { uid, pending_connections: queued, .. }) = listener else {
         let message = format!("sshd is not listening at {address}, so smarterSSH skips this host");
         return DoctorCheck::Sshd.fail(message, start_sshd_fix());
     };
     let user = processes::user_name(uid);
-    let process_label =
-        holder.map_or_else(|| "a process".to_owned(), |process| format!("{} (process {})", process.name, process.pid));
+    let process_label = listening_process
+        .map_or_else(|| "a process".to_owned(), |process| format!("{} (process {})", process.name, process.pid));
     if queued > 0 {
         let message =
             format!("{process_label} listens at {address} but is not accepting connections ({queued} queued)");
@@ -444,30 +447,43 @@ mod tests {
             memory_total_mib: Some(4_096),
             ..HostFacts::default()
         };
-        let same = HostView { load1_hundredths: Some(725), cores: Some(4), memory_total_mib: Some(4_096), ..row() };
+        let matching_host =
+            HostView { load1_hundredths: Some(725), cores: Some(4), memory_total_mib: Some(4_096), ..row() };
         let configured_flags = |cores, memory| ConfiguredProperties { cores, memory, name: false };
         let unconfigured = ConfiguredProperties::default();
         let cases = [
-            (same.clone(), unconfigured, ""),
+            (matching_host.clone(), unconfigured, ""),
             (
-                HostView { memory_total_mib: Some(24_105), ..same.clone() },
+                HostView { memory_total_mib: Some(24_105), ..matching_host.clone() },
                 unconfigured,
                 "reports 23.5 GiB of memory, but doctor sees 4.0 GiB",
             ),
-            (HostView { memory_total_mib: Some(24_105), ..same.clone() }, configured_flags(false, true), ""),
-            (HostView { memory_total_mib: Some(4_200), ..same.clone() }, unconfigured, ""),
-            (HostView { cores: Some(64), ..same.clone() }, unconfigured, "reports 64 cores, but doctor sees 4"),
-            (HostView { cores: Some(64), ..same.clone() }, configured_flags(true, false), ""),
+            (HostView { memory_total_mib: Some(24_105), ..matching_host.clone() }, configured_flags(false, true), ""),
+            (HostView { memory_total_mib: Some(4_200), ..matching_host.clone() }, unconfigured, ""),
             (
-                HostView { load1_hundredths: Some(69_200), ..same.clone() },
+                HostView { cores: Some(64), ..matching_host.clone() },
+                unconfigured,
+                "reports 64 cores, but doctor sees 4",
+            ),
+            (HostView { cores: Some(64), ..matching_host.clone() }, configured_flags(true, false), ""),
+            (
+                HostView { load1_hundredths: Some(69_200), ..matching_host.clone() },
                 unconfigured,
                 "a load of 692.00, but doctor sees 7.25",
             ),
             // Load can rise at any rate but decays slowly.
-            (HostView { load1_hundredths: Some(0), ..same.clone() }, unconfigured, ""),
-            (HostView { load1_hundredths: Some(1_000), ..same.clone() }, unconfigured, ""),
-            (HostView { load1_hundredths: Some(69_200), age_hundredths: 60_000, ..same.clone() }, unconfigured, ""),
-            (HostView { load1_hundredths: None, cores: None, memory_total_mib: None, ..same }, unconfigured, ""),
+            (HostView { load1_hundredths: Some(0), ..matching_host.clone() }, unconfigured, ""),
+            (HostView { load1_hundredths: Some(1_000), ..matching_host.clone() }, unconfigured, ""),
+            (
+                HostView { load1_hundredths: Some(69_200), age_hundredths: 60_000, ..matching_host.clone() },
+                unconfigured,
+                "",
+            ),
+            (
+                HostView { load1_hundredths: None, cores: None, memory_total_mib: None, ..matching_host },
+                unconfigured,
+                "",
+            ),
         ];
         for (row, configured, expected_text) in cases {
             let mismatch = find_metric_mismatch(&sample, &row, configured).unwrap_or_default();

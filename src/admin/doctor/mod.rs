@@ -19,7 +19,7 @@ mod timeout;
 
 use crate::cli::console::Console;
 use crate::cli::render::doctor::Finding;
-use crate::config::client::{DaemonSelectionLayer, EnvVariableError};
+use crate::config::client::{DaemonPortOrSocket, EnvVariableError};
 use crate::model::HostName;
 use check::DoctorCheck;
 use input::DoctorInput;
@@ -43,7 +43,7 @@ pub(crate) struct DoctorReport {
 /// Runs all checks on the daemon that `target` selects. If none answers, `private` selects the user's configuration
 /// instead of the system's.
 pub(crate) fn diagnose(
-    target: DaemonSelectionLayer,
+    target: DaemonPortOrSocket,
     private: bool,
     console: &Console,
 ) -> Result<DoctorReport, EnvVariableError> {

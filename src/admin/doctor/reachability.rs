@@ -20,7 +20,7 @@ const LISTED_ITEMS_MAX: usize = 3;
 
 pub(crate) fn check_reachability(input: &DoctorInput) -> Finding {
     let Ok(running) = &input.running else { return DoctorCheck::Reachability.skip(NO_DAEMON_MESSAGE) };
-    if let Some(peer) = hosts::peer_addressing_duplicate(running) {
+    if let Some(peer) = hosts::peer_that_sees_duplicate_host(running) {
         return DoctorCheck::Reachability
             .skip(format!("traffic from {peer} arrives but is meant for another daemon (see duplicates)"));
     }
@@ -59,7 +59,7 @@ fn evaluate_reachability(
             ),
             Some(_) | None => DoctorCheck::Reachability.skip("no peers are known, so reachability cannot be tested"),
         },
-        (0, 0, _) if checkup.peers.iter().all(|peer| is_refusing_seed(peer, &checkup.seeds)) => {
+        (0, 0, _) if checkup.peers.iter().all(|peer| is_seed_with_closed_port(peer, &checkup.seeds)) => {
             DoctorCheck::Reachability
                 .skip(format!("no daemon is running on {} (see seeds)", names(Reachability::Silent)))
         }
@@ -109,7 +109,7 @@ fn receives_only_replies(checkup: &Checkup, status: &DaemonStatus) -> bool {
 }
 
 /// Whether `peer` is a seed host whose gossip port is closed.
-fn is_refusing_seed(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
+fn is_seed_with_closed_port(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
     let (name, address) = (peer.name.to_string(), peer.address.to_string());
     seeds.iter().any(|seed| {
         seed.state == SeedState::Refuses && [&*name, &*address].contains(&host_part_of_address(&seed.machine))
@@ -121,11 +121,11 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
     let Some(checkup) = &running.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON_MESSAGE) };
     let context = SeedFixContext {
         file: input.files.seed_file.path(),
-        reload: &input.reload_command(),
-        start: &services::service_command("start", "peermon"),
-        doctor: &input.remote_doctor_command(),
-        private: checkup.private,
-        deployed: input.deployment.is_some(),
+        reload_daemon_command: &input.reload_command(),
+        start_command: &services::service_command("start", "peermon"),
+        doctor_command: &input.remote_doctor_command(),
+        is_private_network: checkup.private,
+        is_deployed_network: input.deployment.is_some(),
     };
     evaluate_seeds(checkup, &running.status, &context, |port| firewall::open_ports_command(port, input.daemon_scope))
 }
@@ -135,15 +135,15 @@ struct SeedFixContext<'a> {
     /// The seed list.
     file: &'a Path,
     /// The command that reloads the daemon.
-    reload: &'a str,
+    reload_daemon_command: &'a str,
     /// The command that starts the service.
-    start: &'a str,
+    start_command: &'a str,
     /// A private network, whose daemons are not system services.
-    private: bool,
+    is_private_network: bool,
     /// A network whose daemons and seed list `peermon net` manages.
-    deployed: bool,
+    is_deployed_network: bool,
     /// The command that runs doctor on a peer.
-    doctor: &'a str,
+    doctor_command: &'a str,
 }
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
@@ -158,13 +158,13 @@ fn evaluate_seeds(
     context: &SeedFixContext<'_>,
     open_ports_command: impl Fn(u16) -> String,
 ) -> Finding {
-    let (file, reload) = (shell::quote_path(context.file), context.reload);
+    let (file, reload_daemon_command) = (shell::quote_path(context.file), context.reload_daemon_command);
     let rejects = &status.rejects;
     let remote_seeds: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
     if remote_seeds.is_empty() {
         return DoctorCheck::Seeds.warn(
             format!("{file} lists no other host: after a restart, this host is isolated until a peer contacts it"),
-            format!("{}echo HOST >> {file} && {reload}", mkdir_command_prefix(context.file)),
+            format!("{}echo HOST >> {file} && {reload_daemon_command}", mkdir_command_prefix(context.file)),
         );
     }
     let probed_seeds: Vec<&SeedFinding> =
@@ -229,23 +229,34 @@ fn explain_silent_seed(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
 }
 
 fn fix_for_seed(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String {
-    let SeedFixContext { reload, start, private, deployed, doctor, .. } = context;
+    let SeedFixContext {
+        reload_daemon_command,
+        start_command,
+        is_private_network,
+        is_deployed_network,
+        doctor_command,
+        ..
+    } = context;
     let file = shell::quote_path(context.file);
     let host = shell::quote(host_part_of_address(&seed.machine));
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => String::new(),
         SeedState::Unresolved => {
-            format!("getent hosts {host}; fix name resolution, or correct the entry in {file} and {reload}")
+            format!(
+                "getent hosts {host}; fix name resolution, or correct the entry in {file} and {reload_daemon_command}"
+            )
         }
-        SeedState::Refuses if *deployed => "peermon net up".to_owned(),
-        SeedState::Silent if *deployed => format!("ssh {host} {doctor}"),
-        SeedState::Refuses if *private => {
-            format!("on {host}: peermon daemon --user --detach; or remove it from {file} and {reload}")
+        SeedState::Refuses if *is_deployed_network => "peermon net up".to_owned(),
+        SeedState::Silent if *is_deployed_network => format!("ssh {host} {doctor_command}"),
+        SeedState::Refuses if *is_private_network => {
+            format!("on {host}: peermon daemon --user --detach; or remove it from {file} and {reload_daemon_command}")
         }
         SeedState::Refuses => {
-            format!("ssh {host} {start}; or remove it from {file} and {reload}")
+            format!("ssh {host} {start_command}; or remove it from {file} and {reload_daemon_command}")
         }
-        SeedState::Silent => format!("ssh {host} {doctor}; or remove it from {file} and {reload}"),
+        SeedState::Silent => {
+            format!("ssh {host} {doctor_command}; or remove it from {file} and {reload_daemon_command}")
+        }
     }
 }
 
@@ -302,11 +313,11 @@ mod tests {
     fn fix_context(file: &str) -> SeedFixContext<'_> {
         SeedFixContext {
             file: Path::new(file),
-            reload: "reload",
-            start: "start it",
-            private: false,
-            deployed: false,
-            doctor: "peermon doctor",
+            reload_daemon_command: "reload",
+            start_command: "start it",
+            is_private_network: false,
+            is_deployed_network: false,
+            doctor_command: "peermon doctor",
         }
     }
 
@@ -350,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_that_only_reply_are_not_reported_as_reachable() {
+    fn reachability_check_fails_if_peers_cannot_initiate_traffic() {
         use Reachability::{OnlyAnswers, Reaches, Silent};
         assert_reachability_finding(
             &[Reaches, Reaches, Reaches],
@@ -385,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn daemon_receiving_only_replies_reports_blocked_port() {
+    fn blocked_port_is_reported_if_only_replies_arrive() {
         let answered = checkup(Vec::new(), &[("a:1", SeedState::Answers)]);
         let evaluate = |up_seconds, checkup: &Checkup| {
             evaluate_reachability(checkup, &DaemonStatus { up_seconds, ..status() }, |port| format!("open {port}"))
@@ -413,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn blocked_reply_port_is_reported_if_only_seeds_are_silent() {
+    fn silent_seeds_with_reachable_peers_suggest_blocked_port() {
         let closed = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Silent)]);
         let finding = evaluate_seeds(&closed, &status(), &fix_context("m.txt"), |port| format!("open {port}"));
         assert_eq!((finding.verdict, finding.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{finding:?}");
@@ -476,10 +487,12 @@ mod tests {
         );
         assert_seeds_finding(&[("b:1", Refuses)], CheckVerdict::Fail, "b:1 has no daemon", "ssh b start it; or");
         let refused = checkup(Vec::new(), &[("b:1", Refuses)]);
-        let finding =
-            evaluate_seeds(&refused, &status(), &SeedFixContext { private: true, ..fix_context("m.txt") }, |_| {
-                String::new()
-            });
+        let finding = evaluate_seeds(
+            &refused,
+            &status(),
+            &SeedFixContext { is_private_network: true, ..fix_context("m.txt") },
+            |_| String::new(),
+        );
         assert!(finding.fix.as_ref().unwrap().starts_with("on b: "), "{finding:?}");
         assert_seeds_finding(
             &[("[::1]:9", Silent)],

@@ -21,11 +21,11 @@ struct SensorState {
     /// This machine has GPUs.
     has_gpus: bool,
     /// The GPUs that the daemon advertises.
-    advertised: Option<Gpus>,
+    advertised_gpus: Option<Gpus>,
     /// The cards that have failed.
-    failure: Option<String>,
+    gpu_failure_message: Option<String>,
     /// Everything that keeps GPUs out of use.
-    problems: Vec<String>,
+    gpu_problems: Vec<String>,
     /// NVIDIA's driver is loaded without the persistence daemon.
     lacks_nvidia_persistenced: bool,
     /// Scripts that are not run, with the reason.
@@ -47,12 +47,12 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     let is_custom_root = running.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     evaluate_sensors(&SensorState {
         has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
-        advertised: local_host.and_then(Gpus::from_host),
-        failure: local_host.and_then(Gpus::failure_message),
-        problems: local_host.map(Gpus::problems).unwrap_or_default(),
+        advertised_gpus: local_host.and_then(Gpus::from_host),
+        gpu_failure_message: local_host.and_then(Gpus::failure_message),
+        gpu_problems: local_host.map(Gpus::problems).unwrap_or_default(),
         lacks_nvidia_persistenced: Path::new("/proc/driver/nvidia/version").exists()
             && !processes::is_running(NVIDIA_PERSISTENCED_NAME),
-        rejected_scripts: programs::list(&dir).into_iter().filter_map(rejection).collect(),
+        rejected_scripts: programs::list_programs(&dir).into_iter().filter_map(rejection).collect(),
         custom_metrics_error: local_host.and_then(crate::facts::custom_error_of),
         is_service: input.daemon_scope == DaemonScope::System && has_systemd(),
         is_user_daemon: input.daemon_scope == DaemonScope::User,
@@ -61,8 +61,8 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
 
 fn evaluate_sensors(state: &SensorState) -> Finding {
     let check = DoctorCheck::Sensors;
-    let advertised = state.advertised.clone().unwrap_or_default();
-    match advertised.trouble {
+    let advertised_gpus = state.advertised_gpus.clone().unwrap_or_default();
+    match advertised_gpus.trouble {
         Some(DriverFault::Stuck) => {
             return check.fail(
                 "a GPU driver is not responding, so GPU availability is unknown",
@@ -77,16 +77,16 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         }
         None => {}
     }
-    if let Some(failure) = &state.failure {
-        return check.fail(failure.clone(), "look for Xid errors in dmesg, then reset the card or reboot");
+    if let Some(gpu_failure_message) = &state.gpu_failure_message {
+        return check.fail(gpu_failure_message.clone(), "look for Xid errors in dmesg, then reset the card or reboot");
     }
-    if !state.problems.is_empty() {
+    if !state.gpu_problems.is_empty() {
         return check.warn(
-            state.problems.join("; "),
+            state.gpu_problems.join("; "),
             "list the MIG instances with nvidia-smi -L and change them with nvidia-smi mig",
         );
     }
-    if state.has_gpus && advertised.list.is_empty() {
+    if state.has_gpus && advertised_gpus.list.is_empty() {
         let fix = if state.is_service {
             "systemctl start peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
         } else if !state.is_user_daemon {
@@ -112,13 +112,13 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
             "systemctl enable --now nvidia-persistenced",
         );
     }
-    if advertised.list.is_empty() {
+    if advertised_gpus.list.is_empty() {
         return check.ok("no GPUs detected");
     }
-    let asleep = advertised.list.iter().filter(|gpu| gpu.asleep).count();
+    let asleep = advertised_gpus.list.iter().filter(|gpu| gpu.asleep).count();
     let asleep = if asleep > 0 { format!(", {asleep} suspended") } else { String::new() };
-    let free = advertised.free_count().map_or("an unknown number".to_owned(), |free| free.to_string());
-    check.ok(format!("{free} of {} GPUs free{asleep}", advertised.list.len()))
+    let free = advertised_gpus.free_count().map_or("an unknown number".to_owned(), |free| free.to_string());
+    check.ok(format!("{free} of {} GPUs free{asleep}", advertised_gpus.list.len()))
 }
 
 #[cfg(test)]
@@ -138,15 +138,15 @@ mod tests {
         let gpu = Gpu { free: Some(true), asleep: true, ..Gpu::default() };
         SensorState {
             has_gpus: true,
-            advertised: Some(Gpus { trouble: None, list: vec![gpu] }),
+            advertised_gpus: Some(Gpus { trouble: None, list: vec![gpu] }),
             ..SensorState::default()
         }
     }
 
     #[test]
-    fn suggested_fix_without_systemd_names_sensor_command() {
+    fn fix_suggests_peermon_sense_only_for_system_daemon() {
         let fix = |is_user_daemon| {
-            evaluate_sensors(&SensorState { advertised: None, is_user_daemon, ..healthy_state() }).fix.unwrap()
+            evaluate_sensors(&SensorState { advertised_gpus: None, is_user_daemon, ..healthy_state() }).fix.unwrap()
         };
         assert!(fix(false).contains("peermon sense") && !fix(true).contains("peermon sense"));
     }
@@ -156,15 +156,23 @@ mod tests {
         use CheckVerdict::{Fail, Ok, Warn};
         assert_finding(SensorState::default(), Ok, "no GPUs detected");
         assert_finding(healthy_state(), Ok, "1 of 1 GPUs free, 1 suspended");
-        assert_finding(SensorState { advertised: None, ..healthy_state() }, Warn, "reports none");
+        assert_finding(SensorState { advertised_gpus: None, ..healthy_state() }, Warn, "reports none");
         let with_fault = |fault| SensorState {
-            advertised: Some(Gpus { trouble: Some(fault), ..Gpus::default() }),
+            advertised_gpus: Some(Gpus { trouble: Some(fault), ..Gpus::default() }),
             ..healthy_state()
         };
         assert_finding(with_fault(DriverFault::Stuck), Fail, "not responding");
         assert_finding(with_fault(DriverFault::NeedsReboot), Fail, "version mismatch");
-        assert_finding(SensorState { failure: Some("GPU 1: failed".to_owned()), ..healthy_state() }, Fail, "GPU 1");
-        assert_finding(SensorState { problems: vec!["GPU 0: MIG enabled".to_owned()], ..healthy_state() }, Warn, "MIG");
+        assert_finding(
+            SensorState { gpu_failure_message: Some("GPU 1: failed".to_owned()), ..healthy_state() },
+            Fail,
+            "GPU 1",
+        );
+        assert_finding(
+            SensorState { gpu_problems: vec!["GPU 0: MIG enabled".to_owned()], ..healthy_state() },
+            Warn,
+            "MIG",
+        );
         assert_finding(SensorState { lacks_nvidia_persistenced: true, ..healthy_state() }, Warn, "nvidia-persistenced");
         let rejected_scripts = vec![("/etc/peermon/facts.d/x".into(), "others may write it".to_owned())];
         assert_finding(SensorState { rejected_scripts, ..healthy_state() }, Warn, "others may write it");

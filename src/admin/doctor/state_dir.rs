@@ -19,17 +19,17 @@ const SERVICE_STATE_DIR: &str = "/var/lib/peermon";
 const FREE_BYTES_MIN: u128 = 64 << 10;
 
 /// The problem with the daemon's state directory and its fix, if there is one.
-pub(super) fn find_problem(input: &DoctorInput) -> Option<(String, String)> {
+pub(super) fn find_state_dir_problem(input: &DoctorInput) -> Option<(String, String)> {
     let service_state_folder = Some(PathBuf::from(SERVICE_STATE_DIR)).filter(|dir| dir.exists());
     let environment = Environment { service_state_folder, ..input.environment.clone() };
     let (dir, uid) = (state_dir(input.daemon_scope, &environment, input.uid), input.uid);
     let description = format!("its state directory {}", dir.display());
-    let (problem, fix) = with_timeout(move || inspect(&dir, uid))
+    let (problem, fix) = with_timeout(move || diagnose_state_dir(&dir, uid))
         .unwrap_or_else(|| Some(("does not respond", "check the file server (df; mount | grep nfs)".to_owned())))?;
     Some((format!("{description} {problem}, so drains and history are lost at a restart"), fix))
 }
 
-fn inspect(dir: &Path, uid: u32) -> Option<(&'static str, String)> {
+fn diagnose_state_dir(dir: &Path, uid: u32) -> Option<(&'static str, String)> {
     // The daemon creates the directory when it first saves.
     let (dir, metadata) = dir.ancestors().find_map(|dir| Some((dir, fs::metadata(dir).ok()?)))?;
     let (file_system, quoted) = (statvfs(dir).ok()?, shell::quote_path(dir));

@@ -12,18 +12,19 @@ pub struct GpuSelection {
     /// Device numbers in ascending order.
     pub devices: Vec<usize>,
     /// Why they may not be the free GPUs.
-    pub caveat: Option<&'static str>,
+    pub selection_warning: Option<&'static str>,
 }
 
 impl GpuSelection {
     /// Selects `count` free GPUs that match `request`, or all of them. Those in the slot mask `granted` come first.
     #[must_use]
     pub fn new(host: &HostView, request: Option<&GpuRequest>, count: Option<usize>, granted: u32) -> Self {
-        let gpus = Gpus::from_host_with_all_slots(host).unwrap_or_default().list;
-        let matching = request.map_or(u32::MAX, |request| request.slot_mask(host));
+        let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;
+        let matching_gpu_mask = request.map_or(u32::MAX, |request| request.matching_gpu_mask(host));
         let is_gpu_in_mask = |mask: u32, gpu: &Gpu| mask & (1 << gpu.slot) != 0;
-        let is_usable =
-            |gpu: &&Gpu| is_gpu_in_mask(granted, gpu) || is_gpu_in_mask(matching, gpu) && gpu.free == Some(true);
+        let is_usable = |gpu: &&Gpu| {
+            is_gpu_in_mask(granted, gpu) || is_gpu_in_mask(matching_gpu_mask, gpu) && gpu.free == Some(true)
+        };
         let mut usable: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
         usable.sort_by_key(|gpu| (!is_gpu_in_mask(granted, gpu), gpu.vendor as u8));
         // Each vendor numbers its devices separately.
@@ -33,27 +34,29 @@ impl GpuSelection {
         let count = count.unwrap_or(usable.len().max(1));
         if usable.len() < count {
             // On a host without GPUs, the slots are CPU processes.
-            let caveat = (!gpus.is_empty()).then_some("it has fewer free GPUs than slots; use -s gpus or --gpu N");
-            return Self { devices: (0..count).collect(), caveat };
+            let selection_warning =
+                (!gpus.is_empty()).then_some("it has fewer free GPUs than slots; use -s gpus or --gpu N");
+            return Self { devices: (0..count).collect(), selection_warning };
         }
         let mut devices: Vec<usize> = usable[..count].iter().map(|gpu| gpu.index).collect();
         devices.sort_unstable();
         let has_uncertain_gpu_numbering = vendor == Some(GpuVendor::Nvidia)
             && gpus.iter().any(|gpu| gpu.vendor == GpuVendor::Nvidia && (gpu.mig || gpu.unusable.is_some()));
-        let caveat = "MIG or an unusable card changes CUDA's device numbers; use 'peermon run -n' with torchrun";
-        Self { devices, caveat: has_uncertain_gpu_numbering.then_some(caveat) }
+        let selection_warning =
+            "MIG or an unusable card changes CUDA's device numbers; use 'peermon run -n' with torchrun";
+        Self { devices, selection_warning: has_uncertain_gpu_numbering.then_some(selection_warning) }
     }
 
     /// The slot count for the host file.
     #[must_use]
-    pub fn slots(&self) -> u32 {
+    pub fn slot_count(&self) -> u32 {
         self.devices.last().map_or(0, |last| *last as u32 + 1)
     }
 
     /// Whether the host file alone would select other devices too.
     #[must_use]
     pub fn needs_include_argument(&self) -> bool {
-        self.devices.len() != self.slots() as usize
+        self.devices.len() != self.slot_count() as usize
     }
 }
 

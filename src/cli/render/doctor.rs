@@ -28,7 +28,7 @@ impl CheckVerdict {
         }
     }
 
-    fn tone(self) -> Emphasis {
+    fn emphasis_for_verdict(self) -> Emphasis {
         match self {
             Self::Ok => Emphasis::Plain,
             Self::Skip => Emphasis::Dim,
@@ -53,7 +53,7 @@ pub struct Finding {
 
 /// The name under which a check is displayed. JSON keeps the released names.
 #[must_use]
-pub fn label(check: &str) -> &str {
+pub fn display_name_for_check(check: &str) -> &str {
     match check {
         "twins" => "duplicates",
         "mixture" => "versions",
@@ -68,8 +68,12 @@ pub fn findings(findings: &[Finding], style: ColourStyle) -> String {
     let mut rows = Vec::new();
     for finding in findings {
         let Finding { check, verdict, message, fix } = finding;
-        let verdict_cell = Cell { text: verdict.as_str().to_owned(), emphasis: verdict.tone() };
-        rows.push(vec![verdict_cell, Cell::from(label(check).to_owned()), Cell::from(escape_to_ascii(message))]);
+        let verdict_cell = Cell { text: verdict.as_str().to_owned(), emphasis: verdict.emphasis_for_verdict() };
+        rows.push(vec![
+            verdict_cell,
+            Cell::from(display_name_for_check(check).to_owned()),
+            Cell::from(escape_to_ascii(message)),
+        ]);
         if let Some(fix) = fix {
             rows.push(vec![
                 String::new().into(),

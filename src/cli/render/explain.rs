@@ -22,7 +22,7 @@ pub fn ranking(
     for (index, ranked) in ranking.eligible.iter().enumerate() {
         let core_cap_note = reported_cores_if_capped(ranked)
             .map(|reported_cores| format!("; {reported_cores} cores capped at {} (8 times the median)", ranked.cores));
-        let load_note = recent_load::explanation(ranked.host).map(|reason| format!("; {reason}"));
+        let load_note = recent_load::high_load_explanation(ranked.host).map(|reason| format!("; {reason}"));
         let notes: String = core_cap_note.into_iter().chain(load_note).collect();
         rows.push(vec![
             (index + 1).to_string().into(),
@@ -58,7 +58,7 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
     let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::format_hundredths(load.into()));
     let load = reported_cores_if_capped(ranked)
         .map_or(load.clone(), |reported_cores| format!("{load} * {cores}/{reported_cores}"));
-    let pending = units::format_hundredths(host.pending_hundredths.into());
+    let pending_load = units::format_hundredths(host.pending_hundredths.into());
     let console_penalty = if UserPresence::is_avoided_for_console_user(host) { " + 1 (console in use)" } else { "" };
     let memory = host.memory_available_mib;
     match *cost {
@@ -66,10 +66,12 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
             let gib =
                 memory.map_or("memory unknown: 1".to_owned(), |mib| format!("1 / {:.2}", f64::from(mib) / 1024.0));
             format!(
-                "crowding {crowding:.3} = ({load} + {pending} + 1) / {cores}{console_penalty}; memory {scarcity:.3} = {gib}"
+                "crowding {crowding:.3} = ({load} + {pending_load} + 1) / {cores}{console_penalty}; memory {scarcity:.3} = {gib}"
             )
         }
-        Cost::Cpu { load_per_core } => format!("{load_per_core:.3} = ({load} + {pending}) / {cores}{console_penalty}"),
+        Cost::Cpu { load_per_core } => {
+            format!("{load_per_core:.3} = ({load} + {pending_load}) / {cores}{console_penalty}")
+        }
         Cost::Memory { .. } => memory.map_or("memory unknown".to_owned(), |mib| format!("{mib} MiB available")),
         Cost::Random => "all hosts are equal".to_owned(),
         Cost::Classic { cpu, memory: steps, .. } => {
@@ -94,17 +96,17 @@ fn reported_cores_if_capped(ranked: &RankedHost<'_>) -> Option<u32> {
 fn describe_policy(policy: &Policy) -> String {
     let tie_text = "are tied and ordered at random";
     match *policy {
-        Policy::Balanced { delta } => {
+        Policy::Balanced { tie_tolerance: delta } => {
             let large_host_note = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
             let large_host_note = if delta > 0.0 { large_host_note } else { "" };
             format!(
                 "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {tie_text}.{large_host_note}"
             )
         }
-        Policy::Cpu { delta } => {
+        Policy::Cpu { tie_tolerance: delta } => {
             format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_text}.")
         }
-        Policy::Memory { delta_bytes } => {
+        Policy::Memory { tie_tolerance_bytes: delta_bytes } => {
             let delta = units::format_bytes(delta_bytes);
             format!("mem: available memory; more is better; amounts within {delta} {tie_text}.")
         }

@@ -44,12 +44,12 @@ pub fn fold_host_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
             None => folded.push(name.to_owned()),
         }
     }
-    folded.extend(groups.into_iter().flat_map(|(prefix, numbers)| fold_group(prefix, &numbers)));
+    folded.extend(groups.into_iter().flat_map(|(prefix, numbers)| compress_names_with_prefix(prefix, &numbers)));
     folded.join(",")
 }
 
 /// One folded name for each width.
-fn fold_group(prefix: &str, names: &[NumberedName<'_>]) -> Vec<String> {
+fn compress_names_with_prefix(prefix: &str, names: &[NumberedName<'_>]) -> Vec<String> {
     let widths: BTreeSet<usize> = names.iter().filter_map(NumberedName::zero_padded_width).collect();
     let mut by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
     for name in names {
@@ -97,44 +97,44 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn assert_folds_to(names: &[&str], folded: &str) {
+    fn assert_compresses_to(names: &[&str], folded: &str) {
         assert_eq!(fold_host_names(names.iter().copied()), folded, "{names:?}");
     }
 
     #[test]
     fn numbered_host_names_are_merged_into_ranges() {
-        assert_folds_to(&[], "");
-        assert_folds_to(&["node7"], "node7");
-        assert_folds_to(&["node7", "node2", "node1", "node3"], "node[1-3,7]");
-        assert_folds_to(&["node1", "node2", "node1"], "node[1-2]");
-        assert_folds_to(&["login", "node9", "node10", "db"], "db,login,node[9-10]");
+        assert_compresses_to(&[], "");
+        assert_compresses_to(&["node7"], "node7");
+        assert_compresses_to(&["node7", "node2", "node1", "node3"], "node[1-3,7]");
+        assert_compresses_to(&["node1", "node2", "node1"], "node[1-2]");
+        assert_compresses_to(&["login", "node9", "node10", "db"], "db,login,node[9-10]");
     }
 
     #[test]
     fn host_ranges_keep_zero_padding() {
-        assert_folds_to(&["node01", "node02", "node09", "node10"], "node[01-02,09-10]");
-        assert_folds_to(&["node1", "node01", "node001"], "node1,node01,node001");
-        assert_folds_to(&["node01", "node99", "node100"], "node100,node[01,99]");
-        assert_folds_to(&["node0", "node1"], "node[0-1]");
+        assert_compresses_to(&["node01", "node02", "node09", "node10"], "node[01-02,09-10]");
+        assert_compresses_to(&["node1", "node01", "node001"], "node1,node01,node001");
+        assert_compresses_to(&["node01", "node99", "node100"], "node100,node[01,99]");
+        assert_compresses_to(&["node0", "node1"], "node[0-1]");
     }
 
     #[test]
     fn host_ranges_use_only_trailing_numbers() {
-        assert_folds_to(&["node1.a.edu", "node2.a.edu"], "node1.a.edu,node2.a.edu");
-        assert_folds_to(&["node1-ib", "node2-ib", "n3"], "node1-ib,node2-ib,n3");
-        assert_folds_to(&["rack1-n1", "rack1-n2", "rack2-n1"], "rack1-n[1-2],rack2-n1");
-        assert_folds_to(&["10.0.1.9", "10.0.1.10", "10.0.2.9"], "10.0.1.[9-10],10.0.2.9");
-        assert_folds_to(&["fd77::9", "fd77::a", "fd77::10"], "fd77::a,fd77::[9-10]");
-        assert_folds_to(&["7", "8", "10"], "[7-8,10]");
+        assert_compresses_to(&["node1.a.edu", "node2.a.edu"], "node1.a.edu,node2.a.edu");
+        assert_compresses_to(&["node1-ib", "node2-ib", "n3"], "node1-ib,node2-ib,n3");
+        assert_compresses_to(&["rack1-n1", "rack1-n2", "rack2-n1"], "rack1-n[1-2],rack2-n1");
+        assert_compresses_to(&["10.0.1.9", "10.0.1.10", "10.0.2.9"], "10.0.1.[9-10],10.0.2.9");
+        assert_compresses_to(&["fd77::9", "fd77::a", "fd77::10"], "fd77::a,fd77::[9-10]");
+        assert_compresses_to(&["7", "8", "10"], "[7-8,10]");
     }
 
     #[test]
-    fn host_ranges_use_last_digits_of_oversized_numbers() {
-        assert_folds_to(
+    fn host_ranges_use_last_18_digits_of_longer_numbers() {
+        assert_compresses_to(
             &["n99999999999999999999", "n99999999999999999998"],
             "n99[999999999999999998-999999999999999999]",
         );
-        assert_folds_to(&["n7200000000000000000001"], "n7200[000000000000000001]");
+        assert_compresses_to(&["n7200000000000000000001"], "n7200[000000000000000001]");
     }
 
     /// Expands a folded list as ClusterShell and Slurm do.

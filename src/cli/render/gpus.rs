@@ -63,7 +63,7 @@ pub fn rows(host: &HostView) -> Vec<GpuRow> {
 #[must_use]
 pub fn rows_for_matching_gpus(host: &HostView, predicate: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
     let is_up = !matches!(host.state, HostState::Dead | HostState::Left);
-    let Gpus { trouble: fault, list } = Gpus::from_host_with_all_slots(host).filter(|_| is_up).unwrap_or_default();
+    let Gpus { trouble: fault, list } = Gpus::from_host_including_unusable(host).filter(|_| is_up).unwrap_or_default();
     let listed = list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated) && predicate(gpu));
     listed.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
 }
@@ -106,7 +106,7 @@ impl GpuRow {
             state,
             state_seconds: state_seconds.map(|seconds| seconds + host.age_hundredths / 100),
             user_names: gpu.user_names,
-            host_waiting: Gpus::queue_len(host),
+            host_waiting: Gpus::queued_request_count(host),
             note,
         }
     }
@@ -135,7 +135,7 @@ impl GpuRow {
 
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
-pub fn table(rows: &[GpuRow], style: ColourStyle) -> String {
+pub fn format_table(rows: &[GpuRow], style: ColourStyle) -> String {
     if rows.is_empty() {
         return String::new();
     }
@@ -172,7 +172,7 @@ fn state_emphasis(state: GpuState) -> Emphasis {
 
 /// `{"schema":1,"gpus":[…]}` as one line.
 #[must_use]
-pub fn json(rows: &[GpuRow]) -> String {
+pub fn format_json(rows: &[GpuRow]) -> String {
     #[derive(Serialize)]
     struct GpuListJson<'a> {
         schema: u32,

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn each_heading_has_one_meaning() {
+    fn column_headings_are_unique() {
         let history = ["memory_used_percent", "gpus_busy_percent"].map(|metric| heading_and_unit(metric).0);
         let mut seen = std::collections::BTreeSet::new();
         for heading in crate::facts::FIELDS.iter().map(|field| field.heading).chain(history) {

@@ -2,20 +2,20 @@
 
 use super::table::{Alignment, Cell, Emphasis, cell, format_rows, severity_emphasis};
 use super::{ColourStyle, explain, gpus, units};
-use crate::facts::{DRAINED_UNTIL_FIELD, FIELDS, Field, Problem, Section, Value};
+use crate::facts::{DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, Value};
 use crate::model::HostView;
 use crate::scheduler::placement::{Policy, Ranking};
 
 /// The sections in display order.
-const SECTIONS: [(Section, &str); 8] = [
-    (Section::Drain, "Drain"),
-    (Section::Cpu, "CPU"),
-    (Section::Memory, "Memory"),
-    (Section::Disks, "Disks"),
-    (Section::Users, "Users"),
-    (Section::Health, "Health"),
-    (Section::CustomFacts, "Custom facts"),
-    (Section::System, "System"),
+const SECTIONS: [(HostDetailSection, &str); 8] = [
+    (HostDetailSection::Drain, "Drain"),
+    (HostDetailSection::Cpu, "CPU"),
+    (HostDetailSection::Memory, "Memory"),
+    (HostDetailSection::Disks, "Disks"),
+    (HostDetailSection::Users, "Users"),
+    (HostDetailSection::Health, "Health"),
+    (HostDetailSection::CustomFacts, "Custom facts"),
+    (HostDetailSection::System, "System"),
 ];
 
 /// Renders `host` as labelled sections, omitting unknown values. `format_date` formats a Unix time.
@@ -38,7 +38,7 @@ pub fn host(
     let row = |label: &str, value: Cell| {
         format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
     };
-    let fields = |target_section: Section| -> String {
+    let fields = |target_section: HostDetailSection| -> String {
         let line = |field: &Field| {
             let (_, label) = field.detail_row.filter(|(section, _)| *section == target_section)?;
             Some(row(label, value_cell(host, field, format_date)?))
@@ -55,7 +55,7 @@ pub fn host(
     let mut sections = vec![
         section(host.name.as_str(), summary),
         section("Problems", problems),
-        section("GPUs", gpus::table(&gpus::rows(host), style)),
+        section("GPUs", gpus::format_table(&gpus::rows(host), style)),
     ];
     // A host without an address comes from the history, which has none of these fields.
     if !host.address.is_unspecified() {

@@ -17,7 +17,7 @@ pub struct NameResolutionContext {
     /// The hosts that are this machine.
     pub local_ids: BTreeSet<NodeId>,
     /// The addresses of each name. Lookups that timed out are missing.
-    pub resolved: BTreeMap<String, Vec<IpAddr>>,
+    pub addresses_by_name: BTreeMap<String, Vec<IpAddr>>,
 }
 
 /// Why a launcher might not reach a host by its name.
@@ -113,7 +113,7 @@ pub fn names_to_look_up(chosen: &[&HostView], format: HostfileFormat) -> BTreeSe
 #[must_use]
 pub fn host_entries(
     chosen: &[&HostView],
-    known: &[HostView],
+    known_hosts: &[HostView],
     format: HostfileFormat,
     naming: HostNamingMode,
     context: &NameResolutionContext,
@@ -131,7 +131,7 @@ pub fn host_entries(
                 syntax_problem(host, format).or(Some(HostNameProblem::Ambiguous))
             }
             HostNamingMode::Names => {
-                syntax_problem(host, format).or_else(|| resolution_problem(host, known, format, context))
+                syntax_problem(host, format).or_else(|| resolution_problem(host, known_hosts, format, context))
             }
         };
         let use_host_name = problem.is_none() || format == HostfileFormat::Slurm;
@@ -155,7 +155,7 @@ fn syntax_problem(host: &HostView, format: HostfileFormat) -> Option<HostNamePro
 
 fn resolution_problem(
     host: &HostView,
-    known: &[HostView],
+    known_hosts: &[HostView],
     format: HostfileFormat,
     context: &NameResolutionContext,
 ) -> Option<HostNameProblem> {
@@ -172,11 +172,11 @@ fn resolution_problem(
     }
     let is_host_address = |address: &IpAddr| host.address == *address || host.addresses.contains(address);
     let belongs_to_other_host = |address: &IpAddr| {
-        known
+        known_hosts
             .iter()
             .any(|other| other.id != host.id && (other.address == *address || other.addresses.contains(address)))
     };
-    let check_resolution = |name: &str| match context.resolved.get(name).map(Vec::as_slice) {
+    let check_resolution = |name: &str| match context.addresses_by_name.get(name).map(Vec::as_slice) {
         None => Some(HostNameProblem::LookupTimedOut),
         Some([]) => Some(HostNameProblem::Unresolved),
         Some(addresses)

@@ -92,13 +92,13 @@ const TORCHRUN_PORT: u16 = 29_400;
 
 /// Formats `shares` in `format`, using the given name for each host.
 #[must_use]
-pub fn format_hostfile(shares: &[HostSlots<'_>], host_names: &[String], format: HostfileFormat) -> String {
+pub fn format_hostfile(slots_per_host: &[HostSlots<'_>], host_names: &[String], format: HostfileFormat) -> String {
     match format {
-        HostfileFormat::Torchrun => return torchrun_args(shares, host_names),
+        HostfileFormat::Torchrun => return torchrun_args(slots_per_host, host_names),
         HostfileFormat::Ray => return ray_config(host_names),
         _ => {}
     }
-    let line = |(share, host_name): (&HostSlots<'_>, &String)| match (format, share.slots) {
+    let line = |(host_slots, host_name): (&HostSlots<'_>, &String)| match (format, host_slots.slots) {
         (HostfileFormat::OpenMpi, Some(slots)) => format!("{host_name} slots={slots}\n"),
         (HostfileFormat::DeepSpeed, slots) => format!("{host_name} slots={}\n", slots.unwrap_or(1)),
         (HostfileFormat::Mpich | HostfileFormat::Intel, Some(slots)) => format!("{host_name}:{slots}\n"),
@@ -106,15 +106,15 @@ pub fn format_hostfile(shares: &[HostSlots<'_>], host_names: &[String], format: 
         (HostfileFormat::Parallel, Some(slots)) => format!("{slots}/{host_name}\n"),
         _ => format!("{host_name}\n"),
     };
-    shares.iter().zip(host_names).map(line).collect()
+    slots_per_host.iter().zip(host_names).map(line).collect()
 }
 
 /// Every host runs the same command, and the first one hosts the rendezvous.
-fn torchrun_args(shares: &[HostSlots<'_>], host_names: &[String]) -> String {
+fn torchrun_args(slots_per_host: &[HostSlots<'_>], host_names: &[String]) -> String {
     let Some(first) = host_names.first() else { return String::new() };
     let first = if first.contains(':') { format!("[{first}]") } else { first.clone() };
     // torchrun needs the same number of processes on each host.
-    let processes = shares.iter().map(|share| share.slots.unwrap_or(1)).min().unwrap_or(1);
+    let processes = slots_per_host.iter().map(|host_slots| host_slots.slots.unwrap_or(1)).min().unwrap_or(1);
     let count = host_names.len();
     format!(
         "--nnodes={count} --nproc-per-node={processes} --rdzv-backend=c10d --rdzv-endpoint={first}:{TORCHRUN_PORT}\n"

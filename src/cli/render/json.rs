@@ -135,7 +135,7 @@ struct FieldValueJson<'a> {
 
 impl Serialize for FieldValueJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match (self.field.value(self.host), self.field.unit.scale()) {
+        match (self.field.value(self.host), self.field.unit.stored_per_displayed_unit()) {
             (Value::Unknown, _) => serializer.serialize_unit(),
             // A reason may be in any script. Control characters were rejected when it was decoded.
             (Value::Text(text), _) if self.field.name == DRAIN_REASON_FIELD => serializer.serialize_str(&text),

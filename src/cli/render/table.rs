@@ -27,7 +27,7 @@ fn default_columns(hosts: &[HostView]) -> Vec<Field> {
         _ => false,
     };
     let has_values =
-        |field: &Field| field.is_conditional_column && hosts.iter().any(|host| is_nonzero(field.value(host)));
+        |field: &Field| field.is_default_column_if_known && hosts.iter().any(|host| is_nonzero(field.value(host)));
     let optional_columns: Vec<Field> = FIELDS.iter().filter(|field| has_values(field)).copied().collect();
     let mut columns: Vec<Field> = FIELDS.iter().filter(|field| field.is_default_column).copied().collect();
     columns.truncate(columns.len() - optional_columns.len());
@@ -176,7 +176,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
         Value::Flag(flag) => (if flag { "yes" } else { "no" }).to_owned(),
         Value::Number(number) => match field.unit {
             Unit::Jobs => units::format_hundredths(number),
-            Unit::JobsPerCore => format!("{:.2}", number as f64 / f64::from(field.unit.scale())),
+            Unit::JobsPerCore => format!("{:.2}", number as f64 / f64::from(field.unit.stored_per_displayed_unit())),
             Unit::Bytes => units::format_bytes(number),
             Unit::Age => units::format_age(number),
             Unit::Seconds => units::format_duration(number),
@@ -191,7 +191,9 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
             | Unit::Facts => number.to_string(),
         },
         // No space, because spaces separate the entries.
-        Value::Amounts(amounts) => csv::format_amounts(amounts, |bytes| units::format_bytes(bytes).replace(' ', "")),
+        Value::Amounts(amounts) => {
+            csv::format_named_amounts(amounts, |bytes| units::format_bytes(bytes).replace(' ', ""))
+        }
         Value::Devices(_) => format_gpu_counts(host),
         Value::Text(_) | Value::TextList(_) | Value::Labels(_) => csv::cell(field, host),
         Value::Facts(_) => custom_text_of(host).iter().map(csv::format_custom_metric).collect::<Vec<_>>().join(" "),

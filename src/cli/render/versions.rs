@@ -41,7 +41,7 @@ fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
 
 /// A line for each version.
 #[must_use]
-pub fn table(versions: &[RunningVersion]) -> String {
+pub fn format_table(versions: &[RunningVersion]) -> String {
     let mut rows = vec![["VERSION", "HOSTS", ""].map(str::to_owned).to_vec()];
     rows.extend(versions.iter().map(|version| {
         let names = fold_host_names(version.hosts.iter().map(String::as_str));
@@ -52,7 +52,7 @@ pub fn table(versions: &[RunningVersion]) -> String {
 
 /// `{"versions": [{"software": …, "hosts": […]}]}`.
 #[must_use]
-pub fn json(versions: &[RunningVersion]) -> String {
+pub fn format_json(versions: &[RunningVersion]) -> String {
     let to_json =
         |version: &RunningVersion| serde_json::json!({ "software": version.software, "hosts": version.hosts });
     let value = serde_json::json!({ "schema": 1, "versions": versions.iter().map(to_json).collect::<Vec<_>>() });

@@ -12,7 +12,7 @@ pub const HASH_CHAIN_LENGTH: u32 = 1_024;
 pub struct HashChain {
     /// The report sequence number of the first link.
     first_sequence: u32,
-    links: Vec<HashLink>,
+    hashes: Vec<HashLink>,
 }
 
 impl HashChain {
@@ -20,51 +20,51 @@ impl HashChain {
     #[must_use]
     pub fn new(keys: &SessionKeys, incarnation: u64, first_sequence: u32) -> Self {
         let context = [&incarnation.to_be_bytes()[..], &first_sequence.to_be_bytes()].concat();
-        let mut link = truncate_hash(&keys.derive(b"peermon chain 1", &context));
-        let mut links = vec![link];
+        let mut link = truncate_hash(&keys.derive_key(b"peermon chain 1", &context));
+        let mut hashes = vec![link];
         for index in (0..u64::from(HASH_CHAIN_LENGTH)).rev() {
-            link = previous_link(keys.session(), u64::from(first_sequence) + index + 1, &link);
-            links.push(link);
+            link = previous_chain_hash(keys.session(), u64::from(first_sequence) + index + 1, &link);
+            hashes.push(link);
         }
-        links.reverse();
-        Self { first_sequence, links }
+        hashes.reverse();
+        Self { first_sequence, hashes }
     }
 
     /// The anchor published in the metadata: its sequence number and link.
     #[must_use]
-    pub fn anchor(&self) -> (u32, HashLink) {
-        (self.first_sequence, self.links[0])
+    pub fn initial_sequence_and_hash(&self) -> (u32, HashLink) {
+        (self.first_sequence, self.hashes[0])
     }
 
     /// The link that report `sequence` discloses, and the next link. `None` if the chain is exhausted.
     #[must_use]
-    pub fn links_for_sequence(&self, sequence: u32) -> Option<(HashLink, HashLink)> {
+    pub fn hashes_for_sequence(&self, sequence: u32) -> Option<(HashLink, HashLink)> {
         let index = sequence.checked_sub(self.first_sequence).filter(|index| *index > 0)? as usize;
         // The last link is reserved for the departure.
-        let next = self.links.get(index + 1).filter(|_| index + 2 < self.links.len())?;
-        Some((self.links[index], *next))
+        let next = self.hashes.get(index + 1).filter(|_| index + 2 < self.hashes.len())?;
+        Some((self.hashes[index], *next))
     }
 
     /// The last link.
     #[must_use]
-    pub fn last_link(&self) -> HashLink {
-        self.links[HASH_CHAIN_LENGTH as usize]
+    pub fn last_hash(&self) -> HashLink {
+        self.hashes[HASH_CHAIN_LENGTH as usize]
     }
 }
 
 /// The latest link that a host has disclosed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PublishedHashLink {
+pub struct PublishedChainHash {
     /// The sequence number of the report that disclosed it.
     pub sequence: u32,
     /// The link.
     pub link: HashLink,
 }
 
-impl PublishedHashLink {
+impl PublishedChainHash {
     /// The anchor in a host's metadata.
     #[must_use]
-    pub fn from_anchor(signed: &OriginProof) -> Self {
+    pub fn from_signed_metadata(signed: &OriginProof) -> Self {
         Self { sequence: signed.base, link: signed.anchor }
     }
 
@@ -83,7 +83,7 @@ impl PublishedHashLink {
         let (mut current, mut next) = (*link, *link);
         for sequence in (u64::from(self.sequence) + 1..=sequence).rev() {
             next = current;
-            current = previous_link(session, sequence, &current);
+            current = previous_chain_hash(session, sequence, &current);
         }
         (current == self.link).then_some(next)
     }
@@ -99,7 +99,7 @@ pub fn report_mac(next: &HashLink, report: &Report) -> [u8; 2] {
 }
 
 /// The link before that of `sequence`. Hashing in the session and sequence prevents multi-target attacks.
-fn previous_link(session: SessionId, sequence: u64, link: &HashLink) -> HashLink {
+fn previous_chain_hash(session: SessionId, sequence: u64, link: &HashLink) -> HashLink {
     truncate_hash(&hash(&[b"peermon link 1", &session.get().to_be_bytes(), &sequence.to_be_bytes(), link]))
 }
 
@@ -114,28 +114,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hash_link_is_valid_only_for_its_report_and_session() {
+    fn chain_hash_is_valid_only_for_its_report_and_session() {
         let keys = SessionKeys::generate([7; 32], true);
         let chain = HashChain::new(&keys, 5, 100);
-        let (sequence, link) = chain.anchor();
-        let mut published_link = PublishedHashLink { sequence, link };
-        assert_eq!(chain.links_for_sequence(100), None);
+        let (sequence, link) = chain.initial_sequence_and_hash();
+        let mut published_hash = PublishedChainHash { sequence, link };
+        assert_eq!(chain.hashes_for_sequence(100), None);
         for sequence in [101, 102, 140, 1_000, 1_122] {
-            let (link, _) = chain.links_for_sequence(sequence).unwrap();
-            let next = chain.links_for_sequence(published_link.sequence + 1).unwrap().0;
-            assert_eq!(published_link.verify(keys.session(), sequence.into(), &link), Some(next));
-            assert_eq!(published_link.verify(keys.session(), u64::from(sequence) + 1, &link), None, "wrong sequence");
+            let (link, _) = chain.hashes_for_sequence(sequence).unwrap();
+            let next = chain.hashes_for_sequence(published_hash.sequence + 1).unwrap().0;
+            assert_eq!(published_hash.verify(keys.session(), sequence.into(), &link), Some(next));
+            assert_eq!(published_hash.verify(keys.session(), u64::from(sequence) + 1, &link), None, "wrong sequence");
             assert_eq!(
-                published_link.verify(SessionId::from_entropy(1), sequence.into(), &link),
+                published_hash.verify(SessionId::from_entropy(1), sequence.into(), &link),
                 None,
                 "wrong session"
             );
-            published_link = PublishedHashLink { sequence, link };
+            published_hash = PublishedChainHash { sequence, link };
         }
-        assert_eq!(chain.links_for_sequence(1_123), None, "the chain is exhausted");
+        assert_eq!(chain.hashes_for_sequence(1_123), None, "the chain is exhausted");
         let end = u64::from(sequence + HASH_CHAIN_LENGTH);
-        assert!(published_link.verify(keys.session(), end, &chain.last_link()).is_some());
-        assert!(published_link.verify(keys.session(), end, &HashLink::default()).is_none());
-        assert_ne!(HashChain::new(&keys, 6, 100).anchor(), chain.anchor());
+        assert!(published_hash.verify(keys.session(), end, &chain.last_hash()).is_some());
+        assert!(published_hash.verify(keys.session(), end, &HashLink::default()).is_none());
+        assert_ne!(HashChain::new(&keys, 6, 100).initial_sequence_and_hash(), chain.initial_sequence_and_hash());
     }
 }

@@ -55,7 +55,7 @@ impl SessionKeys {
 
     /// Derives a secret for `purpose` that only this host knows. The result is deterministic.
     #[must_use]
-    pub fn derive(&self, purpose: &[u8], context: &[u8]) -> [u8; 32] {
+    pub fn derive_key(&self, purpose: &[u8], context: &[u8]) -> [u8; 32] {
         hash(&[purpose, &*self.secret.bytes, context])
     }
 

@@ -7,17 +7,17 @@ use crate::model::{HostMetadata, OriginProof, PublicKey, Suspicion};
 
 /// Signs `metadata`, which must carry this session's public key.
 pub fn sign_metadata(keys: &SessionKeys, metadata: &mut HostMetadata) {
-    let bytes = metadata.signed.as_ref().map(|proof| metadata_bytes(metadata, proof));
+    let bytes = metadata.signed.as_ref().map(|signature_info| metadata_bytes(metadata, signature_info));
     let signature = bytes.and_then(|bytes| keys.sign(&bytes));
-    if let Some((proof, signature)) = metadata.signed.as_mut().zip(signature) {
-        proof.signature = signature;
+    if let Some((signature_info, signature)) = metadata.signed.as_mut().zip(signature) {
+        signature_info.signature = signature;
     }
 }
 
 /// Whether `proof`, taken from `metadata`, shows that the record comes from its owner.
 #[must_use]
-pub fn verify_metadata(metadata: &HostMetadata, proof: &OriginProof) -> bool {
-    is_valid_signature(&proof.key, &metadata_bytes(metadata, proof), &proof.signature)
+pub fn verify_metadata(metadata: &HostMetadata, signature_info: &OriginProof) -> bool {
+    is_valid_signature(&signature_info.key, &metadata_bytes(metadata, signature_info), &signature_info.signature)
 }
 
 /// Signs a suspicion that this host raises.
@@ -34,7 +34,7 @@ pub fn verify_suspicion(suspicion: &Suspicion, key: &PublicKey) -> bool {
         .is_some_and(|signature| is_valid_signature(key, &suspicion_bytes(suspicion), signature))
 }
 
-fn metadata_bytes(metadata: &HostMetadata, proof: &OriginProof) -> Vec<u8> {
+fn metadata_bytes(metadata: &HostMetadata, signature_info: &OriginProof) -> Vec<u8> {
     let mut bytes = b"peermon card 1".to_vec();
     bytes.extend(metadata.id.as_bytes());
     bytes.extend(metadata.version.incarnation.to_be_bytes());
@@ -44,9 +44,9 @@ fn metadata_bytes(metadata: &HostMetadata, proof: &OriginProof) -> Vec<u8> {
     bytes.extend(metadata.session.get().to_be_bytes());
     bytes.extend(metadata.interval.as_hundredths().to_be_bytes());
     bytes.push(u8::from(metadata.collector));
-    bytes.extend(proof.key);
-    bytes.extend(proof.base.to_be_bytes());
-    bytes.extend(proof.anchor);
+    bytes.extend(signature_info.key);
+    bytes.extend(signature_info.base.to_be_bytes());
+    bytes.extend(signature_info.anchor);
     for part in [metadata.name.as_str().as_bytes(), &metadata.key_ids, &metadata.slow.0] {
         bytes.extend((part.len() as u64).to_be_bytes());
         bytes.extend(part);

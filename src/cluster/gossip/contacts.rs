@@ -12,39 +12,39 @@ use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
 /// Contacts in each other group.
-const CONTACTS_PER_GROUP: usize = 2;
+const DIRECT_PEERS_PER_GROUP: usize = 2;
 
 /// Up to this many hosts are treated as one group, since contacts and relays would cover most of them anyway.
 const SINGLE_GROUP_HOSTS_MAX: usize = 32;
 
 /// Whether to handshake with `id` immediately. `is_handshake_pending` identifies handshakes in progress.
 pub(crate) fn should_handshake(cx: &GossipContext, id: NodeId, is_handshake_pending: impl Fn(NodeId) -> bool) -> bool {
-    let mut contacts = group_members(cx, id)
-        .filter(|(other, host)| is_verified_and_heard(host) || !host.is_verified() && is_handshake_pending(*other));
-    in_same_group(cx, id, cx.local_id) || contacts.nth(CONTACTS_PER_GROUP - 1).is_none()
+    let mut direct_peers = group_members(cx, id)
+        .filter(|(other, host)| is_verified_direct_peer(host) || !host.is_verified() && is_handshake_pending(*other));
+    in_same_group(cx, id, cx.local_id) || direct_peers.nth(DIRECT_PEERS_PER_GROUP - 1).is_none()
 }
 
 pub(crate) fn in_same_group(cx: &GossipContext, first: NodeId, second: NodeId) -> bool {
-    groups::common_prefix_bits(first, second) >= prefix_bits(cx)
+    groups::common_prefix_bits(first, second) >= group_prefix_bits(cx)
 }
 
 /// A random contact in the group of `id` that matches `predicate`.
-pub(crate) fn pick_contact_in_group(
+pub(crate) fn random_direct_peer_in_group(
     cx: &GossipContext,
     rng: &mut SeededRng,
     id: NodeId,
     predicate: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
-    let contacts =
-        group_members(cx, id).filter(|(id, host)| is_verified_and_heard(host) && cx.state_of(*id, host).is_available());
-    let is_unreachable = |id| cx.live_set.is_live(id) && cx.live_set.ring.binary_search(&id).is_err();
-    let contacts: Vec<NodeId> =
-        contacts.map(|(id, _)| id).filter(|id| !is_unreachable(*id) && predicate(*id)).collect();
-    rng.choose(&contacts).copied()
+    let direct_peers = group_members(cx, id)
+        .filter(|(id, host)| is_verified_direct_peer(host) && cx.state_of(*id, host).is_available());
+    let is_unreachable = |id| cx.live_set.is_live(id) && cx.live_set.responsive_ids.binary_search(&id).is_err();
+    let direct_peers: Vec<NodeId> =
+        direct_peers.map(|(id, _)| id).filter(|id| !is_unreachable(*id) && predicate(*id)).collect();
+    rng.choose(&direct_peers).copied()
 }
 
 /// A contact for a random point in an id range, or for our own id if the range contains it.
-pub(crate) fn pick_contact_in_id_range(
+pub(crate) fn random_direct_peer_in_id_range(
     cx: &GossipContext,
     rng: &mut SeededRng,
     range_start: NodeId,
@@ -53,7 +53,7 @@ pub(crate) fn pick_contact_in_id_range(
     let random_id = NodeId::from_u64(
         range_start.as_u64() + rng.next_u64() % (range_end.as_u64().saturating_sub(range_start.as_u64()) + 1),
     );
-    pick_contact_in_group(
+    random_direct_peer_in_group(
         cx,
         rng,
         if (range_start..=range_end).contains(&cx.local_id) { cx.local_id } else { random_id },
@@ -61,17 +61,17 @@ pub(crate) fn pick_contact_in_id_range(
     )
 }
 
-fn is_verified_and_heard(host: &Host) -> bool {
+fn is_verified_direct_peer(host: &Host) -> bool {
     host.is_verified() && host.last_heard.is_some()
 }
 
 /// Group prefix length, counting unverified hosts because few are verified during a join.
-fn prefix_bits(cx: &GossipContext) -> u8 {
+fn group_prefix_bits(cx: &GossipContext) -> u8 {
     if cx.roster.len() > SINGLE_GROUP_HOSTS_MAX { groups::prefix_bits_for_host_count(cx.roster.len()) } else { 0 }
 }
 
 fn group_members<'a>(cx: &GossipContext<'a>, id: NodeId) -> impl Iterator<Item = (NodeId, &'a Host)> {
-    let (first, last) = groups::group_id_bounds(id, prefix_bits(cx));
+    let (first, last) = groups::group_id_bounds(id, group_prefix_bits(cx));
     cx.roster.range(first, last)
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use crate::cluster::gossip::context::fixture::Fixture;
 
     /// A cluster in which no host has been heard directly.
-    fn cluster_without_contacts(hosts: u8) -> Fixture {
+    fn cluster_without_direct_peers(hosts: u8) -> Fixture {
         let mut fixture = Fixture::new(hosts);
         for id in fixture.live_set.live_ids.clone() {
             fixture.roster.get_mut(id).unwrap().last_heard = None;
@@ -94,7 +94,7 @@ mod tests {
         let mut contacted = Vec::new();
         for host in 1..fixture.roster.len() {
             if should_handshake(&fixture.context(), fixture.id(host), |_| false) {
-                fixture.receive_from(host);
+                fixture.mark_host_as_heard(host);
                 contacted.push(fixture.id(host));
             }
         }
@@ -102,23 +102,23 @@ mod tests {
     }
 
     #[test]
-    fn new_host_contacts_own_group_and_two_hosts_per_group() {
-        assert_eq!(complete_handshakes(&mut cluster_without_contacts(32)).len(), 31);
-        let mut fixture = cluster_without_contacts(160);
-        let local_group_peers = groups::members(&fixture.live_set.live_ids, fixture.id(0), 4).len() - 1;
+    fn new_host_connects_to_own_group_and_two_per_other_group() {
+        assert_eq!(complete_handshakes(&mut cluster_without_direct_peers(32)).len(), 31);
+        let mut fixture = cluster_without_direct_peers(160);
+        let local_group_peers = groups::group_members(&fixture.live_set.live_ids, fixture.id(0), 4).len() - 1;
         assert_eq!(complete_handshakes(&mut fixture).len(), local_group_peers + 2 * 15);
     }
 
     #[test]
-    fn id_range_request_goes_to_healthy_peer_in_range() {
-        let (mut fixture, mut rng) = (cluster_without_contacts(160), SeededRng::new(1));
+    fn peer_chosen_for_id_range_is_in_range_and_not_suspect() {
+        let (mut fixture, mut rng) = (cluster_without_direct_peers(160), SeededRng::new(1));
         let (range_start, range_end) = groups::group_id_bounds(fixture.id(100), 4);
-        assert_eq!(pick_contact_in_id_range(&fixture.context(), &mut rng, range_start, range_end), None);
-        let group_contacts: Vec<NodeId> =
+        assert_eq!(random_direct_peer_in_id_range(&fixture.context(), &mut rng, range_start, range_end), None);
+        let direct_peers_in_group: Vec<NodeId> =
             complete_handshakes(&mut fixture).into_iter().filter(|id| (range_start..=range_end).contains(id)).collect();
-        fixture.add_suspicion(group_contacts[0], fixture.id(1));
+        fixture.add_suspicion(direct_peers_in_group[0], fixture.id(1));
         fixture.advance_millis(1_000);
-        assert!((0..20).all(|_| pick_contact_in_id_range(&fixture.context(), &mut rng, range_start, range_end)
-            == Some(group_contacts[1])));
+        assert!((0..20).all(|_| random_direct_peer_in_id_range(&fixture.context(), &mut rng, range_start, range_end)
+            == Some(direct_peers_in_group[1])));
     }
 }

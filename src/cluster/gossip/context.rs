@@ -18,7 +18,7 @@ use super::state::roster::{Host, Roster};
 use super::{Event, Settings};
 
 /// Silence threshold as a percentage of T, allowing for a slightly late report.
-const SILENCE_PERCENT_OF_INTERVAL: u32 = 125;
+const SILENCE_THRESHOLD_PERCENT: u32 = 125;
 
 /// A read-only view of the node.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ impl GossipContext<'_> {
     /// Whether `id` has been silent for longer than both 1.25 T and `min_silence`. In direct mode every host is heard
     /// once per T.
     pub fn is_silent_for(&self, id: NodeId, min_silence: Duration) -> bool {
-        let threshold = (self.expiry_of(id).interval * SILENCE_PERCENT_OF_INTERVAL / 100).max(min_silence);
+        let threshold = (self.expiry_thresholds_of(id).interval * SILENCE_THRESHOLD_PERCENT / 100).max(min_silence);
         self.last_heard(id).is_none_or(|last_heard| self.now.since(last_heard) > threshold)
     }
 
@@ -64,7 +64,7 @@ impl GossipContext<'_> {
     }
 
     /// The age thresholds for `id`, which need not be in the table.
-    pub fn expiry_of(&self, id: NodeId) -> Expiry {
+    pub fn expiry_thresholds_of(&self, id: NodeId) -> Expiry {
         self.roster
             .get(id)
             .map_or(Expiry { interval: self.live_set.median_interval }, |host| self.live_set.expiry(host))
@@ -72,7 +72,7 @@ impl GossipContext<'_> {
 
     /// Hosts at `address`, excluding `id` and the local host.
     pub fn other_hosts_at(&self, address: SocketAddr, id: NodeId) -> impl Iterator<Item = NodeId> {
-        let hosts_at_ip = self.roster.hosts_at(address.ip());
+        let hosts_at_ip = self.roster.hosts_at_address(address.ip());
         hosts_at_ip
             .filter(move |other| ![id, self.local_id].contains(other) && self.roster.socket_of(*other) == Some(address))
     }
@@ -88,7 +88,7 @@ impl GossipContext<'_> {
 
     /// The live member at `address`.
     pub fn live_host_at(&self, address: SocketAddr) -> Option<NodeId> {
-        let others = self.roster.hosts_at(address.ip());
+        let others = self.roster.hosts_at_address(address.ip());
         let local_id = (self.endpoint.socket() == address).then_some(self.local_id);
         let is_live_at_address =
             |id: &NodeId| self.roster.socket_of(*id) == Some(address) && self.live_set.is_live(*id);
@@ -169,15 +169,16 @@ pub(crate) mod fixture {
         pub live_set: LiveSet,
         pub is_isolated: bool,
         settings: Settings,
-        ring: Vec<(NodeId, u8)>,
+        hosts_sorted_by_id: Vec<(NodeId, u8)>,
     }
 
     impl Fixture {
         /// Creates a cluster with T = 20 s in which every host has just been heard.
         pub fn new(hosts: u8) -> Self {
             let now = Timestamp::from_micros(1_000_000_000);
-            let mut ring: Vec<(NodeId, u8)> = (0..hosts).map(|host| (endpoint(host).id(), host)).collect();
-            ring.sort_unstable();
+            let mut hosts_sorted_by_id: Vec<(NodeId, u8)> =
+                (0..hosts).map(|host| (endpoint(host).id(), host)).collect();
+            hosts_sorted_by_id.sort_unstable();
             let live_set = LiveSet::new(now, Duration::from_secs(20));
             let mut fixture = Self {
                 now,
@@ -185,24 +186,24 @@ pub(crate) mod fixture {
                 live_set,
                 is_isolated: false,
                 settings: settings(HOSTS_MAX),
-                ring,
+                hosts_sorted_by_id,
             };
-            fixture.live_set.live_ids = fixture.ring.iter().map(|(id, _)| *id).collect();
-            fixture.live_set.ring.clone_from(&fixture.live_set.live_ids);
+            fixture.live_set.live_ids = fixture.hosts_sorted_by_id.iter().map(|(id, _)| *id).collect();
+            fixture.live_set.responsive_ids.clone_from(&fixture.live_set.live_ids);
             for host in 0..usize::from(hosts) {
                 fixture.publish_report(host);
-                fixture.receive_from(host);
+                fixture.mark_host_as_heard(host);
             }
             fixture
         }
 
         pub fn id(&self, host: usize) -> NodeId {
-            self.ring[host].0
+            self.hosts_sorted_by_id[host].0
         }
 
         /// Converts a ring index to the number used by [`metadata`] and [`report`].
         pub fn host_number(&self, host: usize) -> u8 {
-            self.ring[host].1
+            self.hosts_sorted_by_id[host].1
         }
 
         /// Advances the clock.
@@ -211,14 +212,14 @@ pub(crate) mod fixture {
         }
 
         /// Records a datagram from `host`.
-        pub fn receive_from(&mut self, host: usize) {
+        pub fn mark_host_as_heard(&mut self, host: usize) {
             let (id, now) = (self.id(host), self.now);
             self.roster.get_mut(id).unwrap().last_heard = Some(now);
         }
 
         /// Merges a new report from `host`.
         pub fn publish_report(&mut self, host: usize) {
-            let (id, host_number) = self.ring[host];
+            let (id, host_number) = self.hosts_sorted_by_id[host];
             let sequence = self.roster.get(id).map_or(0, |stored| stored.version().sequence) + 1;
             let version = Version { incarnation: 1, sequence };
             if sequence == 1 {
@@ -232,14 +233,14 @@ pub(crate) mod fixture {
         /// Simulates a restart whose first report arrives before the new metadata record.
         pub fn restart_host(&mut self, host: usize) {
             let version = Version { incarnation: 2, sequence: 1 };
-            let report = Record::Report(report(self.ring[host].1, version, 0, Body::default()));
+            let report = Record::Report(report(self.hosts_sorted_by_id[host].1, version, 0, Body::default()));
             self.roster.merge(self.now, self.now, report);
         }
 
         /// Merges a suspicion of `id` raised by `accuser`.
-        pub fn add_suspicion(&mut self, id: NodeId, accuser: NodeId) {
+        pub fn add_suspicion(&mut self, id: NodeId, suspecting_host: NodeId) {
             let version = self.roster.get(id).map(Host::version).unwrap_or_default();
-            let suspicion = Suspicion { id, version, by: accuser, signature: None, tail: Body::default() };
+            let suspicion = Suspicion { id, version, by: suspecting_host, signature: None, tail: Body::default() };
             self.roster.merge(self.now, self.now, Record::Suspicion(suspicion));
         }
 
@@ -247,7 +248,7 @@ pub(crate) mod fixture {
             GossipContext {
                 now: self.now,
                 local_id: self.id(0),
-                endpoint: endpoint(self.ring[0].1),
+                endpoint: endpoint(self.hosts_sorted_by_id[0].1),
                 settings: &self.settings,
                 clock: IncarnationClock::new(self.now, 1),
                 is_isolated: self.is_isolated,

@@ -35,7 +35,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(700);
 
 /// State of the latest connectivity check.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Diagnostics {
+pub(crate) struct ConnectivityTester {
     started_at: Option<Timestamp>,
     next_tick: Option<Timestamp>,
     peers: Vec<PeerCheck>,
@@ -77,7 +77,7 @@ impl SeedCheck {
     }
 }
 
-impl Diagnostics {
+impl ConnectivityTester {
     pub fn deadline(&self) -> Option<Timestamp> {
         self.next_tick
     }
@@ -93,7 +93,7 @@ impl Diagnostics {
         if self.started_at.is_some_and(|started_at| cx.now.since(started_at) < CONNECTIVITY_TEST_COOLDOWN) {
             return;
         }
-        let mut ids: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(|id| *id != cx.local_id).collect();
+        let mut ids: Vec<NodeId> = cx.live_set.responsive_ids.iter().copied().filter(|id| *id != cx.local_id).collect();
         rng.shuffle(&mut ids);
         ids.truncate(PEERS_TO_TEST);
         self.peers.clear();
@@ -130,8 +130,8 @@ impl Diagnostics {
         }
         for peer in self.peers.iter_mut().filter(|peer| peer.is_due(cx.now)) {
             let token = peer.token.wrapping_add(peer.attempts.into());
-            let inquiry = Inquiry { token, suspect: cx.local_id, silence: Age::default() };
-            out.push(Effect::Send(Destination::Member(peer.id), Message::Inquire(inquiry)));
+            let probe_request = Inquiry { token, suspect: cx.local_id, silence: Age::default() };
+            out.push(Effect::Send(Destination::Member(peer.id), Message::Inquire(probe_request)));
             out.push(Effect::SendHello(peer.address));
             peer.attempts += 1;
             peer.deadline = cx.now.after(RETRY_INTERVAL);
@@ -141,8 +141,8 @@ impl Diagnostics {
             seed.deadline = cx.now.after(RETRY_INTERVAL);
             out.push(Effect::SendHello(seed.address));
         }
-        let has_more = self.seeds.iter().any(|seed| seed.is_due(cx.now));
-        self.next_tick = Some(cx.now.after(if has_more { HELLO_BATCH_INTERVAL } else { RETRY_INTERVAL / 2 }));
+        let has_more_seeds_due = self.seeds.iter().any(|seed| seed.is_due(cx.now));
+        self.next_tick = Some(cx.now.after(if has_more_seeds_due { HELLO_BATCH_INTERVAL } else { RETRY_INTERVAL / 2 }));
     }
 
     /// Results so far of the latest connectivity check, if any.
@@ -165,7 +165,7 @@ impl Diagnostics {
     }
 
     /// Handles a welcome. The peer's ping may still follow.
-    pub fn handle_welcome(&mut self, address: SocketAddr) {
+    pub fn handle_hello_reply(&mut self, address: SocketAddr) {
         for peer in self.peers.iter_mut().filter(|peer| peer.address == address) {
             peer.reachability = peer.reachability.min(Reachability::OnlyAnswers);
         }
@@ -194,8 +194,8 @@ mod tests {
     }
 
     /// Starts a check and returns it with its effects.
-    fn start_test(fixture: &Fixture, seeds: &[SocketAddr]) -> (Diagnostics, Effects) {
-        let (mut diagnostics, mut out) = (Diagnostics::default(), Effects::new());
+    fn start_test(fixture: &Fixture, seeds: &[SocketAddr]) -> (ConnectivityTester, Effects) {
+        let (mut diagnostics, mut out) = (ConnectivityTester::default(), Effects::new());
         diagnostics.start(&fixture.context(), seeds, &mut SeededRng::new(1), &mut out);
         (diagnostics, out)
     }
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn connectivity_test_runs_at_most_every_two_seconds() {
         let (mut fixture, seeds) = (Fixture::new(1), seeds(30));
-        let (mut diagnostics, mut rng, mut out) = (Diagnostics::default(), SeededRng::new(1), Effects::new());
+        let (mut diagnostics, mut rng, mut out) = (ConnectivityTester::default(), SeededRng::new(1), Effects::new());
         for step in 0..600 {
             if step % 10 == 0 {
                 diagnostics.start(&fixture.context(), &seeds, &mut rng, &mut out);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_hellos_are_sent_in_batches_of_twelve() {
+    fn seed_hosts_are_contacted_in_batches_of_twelve() {
         let mut fixture = Fixture::new(1);
         let (mut diagnostics, out) = start_test(&fixture, &seeds(30));
         let mut hello_counts = vec![count_hellos(&out)];
@@ -236,10 +236,10 @@ mod tests {
     #[test]
     fn connectivity_test_finishes_with_state_of_each_seed() {
         let (mut fixture, seeds) = (Fixture::new(1), seeds(3));
-        assert_eq!(Diagnostics::default().results(fixture.now), None);
+        assert_eq!(ConnectivityTester::default().results(fixture.now), None);
         let (mut diagnostics, _) = start_test(&fixture, &seeds);
         diagnostics.handle_port_unreachable(seeds[1]);
-        diagnostics.handle_welcome(seeds[0]);
+        diagnostics.handle_hello_reply(seeds[0]);
         // A later refusal does not override a response.
         diagnostics.handle_port_unreachable(seeds[0]);
         fixture.advance_millis(40);
@@ -247,7 +247,7 @@ mod tests {
         let states = [SeedState::Answers, SeedState::Refuses, SeedState::Silent];
         assert_eq!(results.seeds, seeds.iter().copied().zip(states).collect::<Vec<_>>());
         assert_eq!((results.is_over, results.age_hundredths), (false, 4));
-        diagnostics.handle_welcome(seeds[2]);
+        diagnostics.handle_hello_reply(seeds[2]);
         assert!(diagnostics.results(fixture.now).unwrap().is_over);
         fixture.advance_millis(2_060);
         diagnostics.start(&fixture.context(), &seeds, &mut SeededRng::new(1), &mut Effects::new());
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_requested_ping_proves_inbound_reachability() {
+    fn host_counts_as_reachable_only_after_ping_it_requested() {
         let fixture = Fixture::new(2);
         let (mut diagnostics, out) = start_test(&fixture, &[]);
         let [Effect::Send(_, Message::Inquire(Inquiry { token, suspect, .. })), Effect::SendHello(address)] = out[..]
@@ -265,9 +265,9 @@ mod tests {
             panic!("{out:?}")
         };
         assert_eq!((suspect, Some(address)), (fixture.id(0), fixture.roster.socket_of(fixture.id(1))));
-        let reachability = |diagnostics: &Diagnostics| diagnostics.results(fixture.now).unwrap().peers[0].1;
+        let reachability = |diagnostics: &ConnectivityTester| diagnostics.results(fixture.now).unwrap().peers[0].1;
         assert_eq!(reachability(&diagnostics), Reachability::Silent);
-        diagnostics.handle_welcome(address);
+        diagnostics.handle_hello_reply(address);
         assert_eq!(reachability(&diagnostics), Reachability::OnlyAnswers);
         // An unrelated ping from the peer's failure detector.
         diagnostics.handle_ping(fixture.id(1), token.wrapping_add(u32::from(ATTEMPTS_MAX)));
@@ -275,7 +275,7 @@ mod tests {
         // The response to the retry.
         diagnostics.handle_ping(fixture.id(1), token.wrapping_add(1));
         assert_eq!(reachability(&diagnostics), Reachability::Reaches);
-        diagnostics.handle_welcome(address);
+        diagnostics.handle_hello_reply(address);
         assert_eq!(
             (reachability(&diagnostics), diagnostics.results(fixture.now).unwrap().is_over),
             (Reachability::Reaches, true)
@@ -285,9 +285,9 @@ mod tests {
     #[test]
     fn connectivity_test_probes_three_peers_with_retries() {
         let mut fixture = Fixture::new(9);
-        let is_inquiry = |message: &Message| matches!(message, Message::Inquire(_));
+        let is_probe_request = |message: &Message| matches!(message, Message::Inquire(_));
         let (mut diagnostics, out) = start_test(&fixture, &[]);
-        let probed_peers = recipients(&out, is_inquiry);
+        let probed_peers = recipients(&out, is_probe_request);
         assert_eq!(probed_peers.len(), PEERS_TO_TEST);
         let Effect::Send(_, Message::Inquire(first)) = &out[0] else { panic!("{out:?}") };
         diagnostics.handle_ping(probed_peers[0], first.token);
@@ -296,6 +296,6 @@ mod tests {
             fixture.advance_millis(100);
             diagnostics.tick(&fixture.context(), &mut retries);
         }
-        assert_eq!(recipients(&retries, is_inquiry), probed_peers[1..]);
+        assert_eq!(recipients(&retries, is_probe_request), probed_peers[1..]);
     }
 }

@@ -14,7 +14,7 @@ use crate::model::{
 pub enum NodeInput {
     /// A deadline expired. Extra ticks are harmless.
     Tick,
-    /// The response to [`Output::TakeSample`].
+    /// The response to [`NodeOutput::TakeSample`].
     SampleTaken(LocalSample),
     /// An authenticated datagram arrived.
     Received {
@@ -38,7 +38,7 @@ pub enum NodeInput {
         address: SocketAddr,
     },
     /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
-    /// amplification (`session::Session::should_send_hello_to_stray`).
+    /// amplification (`session::Session::should_send_hello_to_stale_peer`).
     StrayDatagram {
         /// The source address, which may be spoofed.
         source: SocketAddr,
@@ -50,7 +50,7 @@ pub enum NodeInput {
         /// The allowed addresses.
         allowed_networks: NetworkList,
         /// The host metadata that comes from the configuration.
-        metadata_facts: Body,
+        encoded_metadata: Body,
         /// Ids (first hash byte) of the cluster keys, in order of preference.
         key_ids: Vec<u8>,
     },
@@ -59,14 +59,14 @@ pub enum NodeInput {
     /// The local addresses changed. A new advertised address causes a departure and a join.
     AddressChanged(Identity),
     /// The wall clock jumped relative to the boot clock, as after a snapshot restore. The node responds with
-    /// [`Output::GenerateSession`].
+    /// [`NodeOutput::GenerateSession`].
     ClockJumped {
         /// The Unix time, as a hint for the next incarnation.
-        wall_seconds: u64,
+        unix_seconds: u64,
     },
-    /// The session is exhausted (`session::Session::is_exhausted`). The node responds with [`Output::GenerateSession`].
+    /// The session is exhausted (`session::Session::is_counter_exhausted`). The node responds with [`NodeOutput::GenerateSession`].
     SessionExhausted,
-    /// The response to [`Output::GenerateSession`]. The session layer already has these keys.
+    /// The response to [`NodeOutput::GenerateSession`]. The session layer already has these keys.
     SessionGenerated(SessionKeys),
     /// Start a connectivity check for `peermon doctor`. [`super::Node::connectivity_test_results`] returns the results.
     StartConnectivityTest,
@@ -95,9 +95,9 @@ pub enum NodeOutput {
     RemoveMember(NodeId),
     /// Count a forged record from this address.
     ReportForgery(IpAddr),
-    /// Sample the local metrics and respond with [`Input::SampleTaken`].
+    /// Sample the local metrics and respond with [`NodeInput::SampleTaken`].
     TakeSample,
-    /// Generate a session from system entropy and respond with [`Input::SessionGenerated`].
+    /// Generate a session from system entropy and respond with [`NodeInput::SessionGenerated`].
     GenerateSession,
     /// Log an event.
     Event(Event),

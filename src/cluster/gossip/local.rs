@@ -21,7 +21,7 @@ use super::{Event, Identity};
 const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// With a short T, the longest time between samples as a percentage of T. It leaves one sample between two reports.
-const SAMPLE_GAP_PERCENT_OF_INTERVAL: u32 = 60;
+const SAMPLE_PERIOD_PERCENT_OF_REPORT: u32 = 60;
 
 /// Burst limit for early reports, refilled at one per T.
 const EARLY_REPORT_BURST: u32 = 3;
@@ -59,8 +59,8 @@ pub(crate) struct LocalHost {
     /// The hash chain for reports, with its incarnation. `None` if record authentication is off.
     hash_chain: Option<(u64, HashChain)>,
     has_duplicate_id: bool,
-    /// See [`LocalHost::set_reports_isolation`].
-    reports_isolation: bool,
+    /// See [`LocalHost::set_advertises_isolation`].
+    advertises_isolation: bool,
     /// See [`LocalHost::end_isolation`].
     isolation_ended_by: Option<NodeId>,
     identity: Identity,
@@ -94,7 +94,7 @@ impl LocalHost {
             keys,
             hash_chain: None,
             has_duplicate_id: false,
-            reports_isolation: false,
+            advertises_isolation: false,
             isolation_ended_by: None,
             identity,
             version: Version { incarnation: wall_seconds, sequence: 0 },
@@ -145,7 +145,7 @@ impl LocalHost {
 
     /// The host metadata that comes from the configuration.
     pub fn configured_metadata(&self) -> &Body {
-        &self.identity.metadata_facts
+        &self.identity.encoded_metadata
     }
 
     /// Id of the preferred cluster key.
@@ -187,7 +187,7 @@ impl LocalHost {
 
     /// Schedules the next sample. It may be up to a quarter early, unless that adds a sample before the next report.
     fn schedule_sample(&mut self, cx: &GossipContext) {
-        let sample_interval = (cx.settings.interval * SAMPLE_GAP_PERCENT_OF_INTERVAL / 100).min(SAMPLE_INTERVAL_MAX);
+        let sample_interval = (cx.settings.interval * SAMPLE_PERIOD_PERCENT_OF_REPORT / 100).min(SAMPLE_INTERVAL_MAX);
         let remaining = self.next_report_at.since(cx.now).as_micros();
         let remainder = remaining.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
         let remainder = u64::try_from(remainder).map_or(sample_interval, Duration::from_micros);
@@ -201,14 +201,14 @@ impl LocalHost {
     }
 
     /// Whether reports mark this host as unavailable because it hears no peer.
-    pub fn reports_isolation(&self) -> bool {
-        self.reports_isolation
+    pub fn advertises_isolation(&self) -> bool {
+        self.advertises_isolation
     }
 
     /// Starts or stops marking reports as unavailable, and broadcasts the change. A host that hears no peer cannot tell
     /// whether peers hear it. If they do, its heartbeats prevent any suspicion, yet it cannot answer their requests.
-    pub fn set_reports_isolation(&mut self, reports_isolation: bool, out: &mut Effects) {
-        if std::mem::replace(&mut self.reports_isolation, reports_isolation) != reports_isolation {
+    pub fn set_advertises_isolation(&mut self, advertises_isolation: bool, out: &mut Effects) {
+        if std::mem::replace(&mut self.advertises_isolation, advertises_isolation) != advertises_isolation {
             self.broadcast_state_change(out);
         }
     }
@@ -217,7 +217,7 @@ impl LocalHost {
     /// marked report in a handshake, and all relays may be down.
     pub fn end_isolation(&mut self, member: NodeId, out: &mut Effects) {
         self.isolation_ended_by = Some(member);
-        self.set_reports_isolation(false, out);
+        self.set_advertises_isolation(false, out);
     }
 
     fn request_sample(&mut self, reason: SampleReason, out: &mut Effects) {
@@ -233,9 +233,10 @@ impl LocalHost {
         match self.pending_sample.take() {
             Some(SampleReason::Routine) => {
                 // A routine sample can also reveal an urgent change.
-                let is_early = self.last_sample.is_some() && is_urgent && self.early_report_rate_limit.try_take(cx.now);
+                let should_report_early =
+                    self.last_sample.is_some() && is_urgent && self.early_report_rate_limit.try_take(cx.now);
                 self.publish_sample(cx, sample, out);
-                out.push(if is_early {
+                out.push(if should_report_early {
                     Effect::BroadcastLocal(RecordKind::Report)
                 } else {
                     Effect::BroadcastRoutineReport
@@ -258,8 +259,8 @@ impl LocalHost {
             }
             Some(SampleReason::Early) | None => {}
         }
-        let is_sampled = self.last_sample.is_some() && self.pending_sample.is_none();
-        if is_sampled && std::mem::take(&mut self.is_metadata_pending) {
+        let has_current_sample = self.last_sample.is_some() && self.pending_sample.is_none();
+        if has_current_sample && std::mem::take(&mut self.is_metadata_pending) {
             out.push(Effect::BroadcastLocal(RecordKind::Card));
         }
     }
@@ -267,10 +268,10 @@ impl LocalHost {
     /// Stores a new report, and a new metadata record if the metadata changed.
     fn publish_sample(&mut self, cx: &GossipContext, sample: LocalSample, out: &mut Effects) {
         let is_metadata_changed = sample.outdates_card;
-        let is_first = self.last_sample.replace(sample).is_none();
-        if is_first || is_metadata_changed {
+        let is_first_sample = self.last_sample.replace(sample).is_none();
+        if is_first_sample || is_metadata_changed {
             self.renew_metadata(cx, out);
-            self.is_metadata_pending |= !is_first;
+            self.is_metadata_pending |= !is_first_sample;
         }
         self.build_report(cx, out);
         out.extend(self.isolation_ended_by.take().map(|member| Effect::SendReport(vec![member])));
@@ -281,7 +282,7 @@ impl LocalHost {
     fn build_report(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.refutation_deadline = None;
         let Some(last_sample) = &self.last_sample else { return };
-        let (body, not_offered) = (last_sample.quick.clone(), last_sample.not_offered || self.reports_isolation);
+        let (body, not_offered) = (last_sample.quick.clone(), last_sample.not_offered || self.advertises_isolation);
         let Some(version) = self.version.next() else { return self.change_id(cx, out) };
         if version.incarnation != self.version.incarnation || self.is_hash_chain_exhausted(version) {
             self.version = Version { sequence: version.sequence - 1, ..version };
@@ -291,9 +292,10 @@ impl LocalHost {
         self.version = version;
         let metadata_sequence = self.metadata_version.sequence;
         let mut report = Report { id: self.id, version, card: metadata_sequence, not_offered, link: None, quick: body };
-        let links =
-            self.hash_chain.as_ref().and_then(|(_, hash_chain)| hash_chain.links_for_sequence(version.sequence));
-        report.link = links.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
+        let hash_chain_values =
+            self.hash_chain.as_ref().and_then(|(_, hash_chain)| hash_chain.hashes_for_sequence(version.sequence));
+        report.link =
+            hash_chain_values.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
         out.push(Effect::StoreLocal(Record::Report(report)));
         out.extend(
             Some(self.liveness_requests.take_waiting_peers())
@@ -315,7 +317,7 @@ impl LocalHost {
     fn is_hash_chain_exhausted(&self, version: Version) -> bool {
         self.hash_chain
             .as_ref()
-            .is_some_and(|(_, hash_chain)| hash_chain.links_for_sequence(version.sequence).is_none())
+            .is_some_and(|(_, hash_chain)| hash_chain.hashes_for_sequence(version.sequence).is_none())
     }
 
     /// Builds the next version of the metadata in the current incarnation.
@@ -335,7 +337,7 @@ impl LocalHost {
             self.hash_chain = self.keys.public_key().map(|_| new_chain());
         }
         let signed = self.keys.public_key().zip(self.hash_chain.as_ref()).map(|(key, (_, hash_chain))| {
-            let (base, anchor) = hash_chain.anchor();
+            let (base, anchor) = hash_chain.initial_sequence_and_hash();
             Box::new(OriginProof { key, base, anchor, signature: [0; 64] })
         });
         let identity = &self.identity;
@@ -348,16 +350,16 @@ impl LocalHost {
             session: self.keys.session(),
             key_ids: identity.key_ids.clone(),
             interval: Age::from_duration(cx.settings.interval),
-            collector: cx.settings.collector,
+            collector: cx.settings.is_monitor_only,
             signed,
-            slow: self.last_sample.as_ref().map_or(&identity.metadata_facts, |last_sample| &last_sample.slow).clone(),
+            slow: self.last_sample.as_ref().map_or(&identity.encoded_metadata, |last_sample| &last_sample.slow).clone(),
         };
         sign_metadata(&self.keys, &mut metadata);
         out.push(Effect::StoreLocal(Record::Card(Box::new(metadata))));
     }
 
     /// Handles a received record about the local host.
-    pub fn handle_local_record(
+    pub fn handle_record_about_self(
         &mut self,
         cx: &GossipContext,
         rng: &mut SeededRng,
@@ -381,8 +383,8 @@ impl LocalHost {
                     self.supersede_version(cx, metadata.version, out);
                 }
             }
-            Record::Report(report) => self.handle_reported_version(cx, report.version, out),
-            Record::Unknown(unknown) => self.handle_reported_version(cx, unknown.version, out),
+            Record::Report(report) => self.handle_own_version_from_peer(cx, report.version, out),
+            Record::Unknown(unknown) => self.handle_own_version_from_peer(cx, unknown.version, out),
             Record::Departure(departure) => {
                 if departure.version >= self.version {
                     self.supersede_version(cx, departure.version, out);
@@ -400,7 +402,7 @@ impl LocalHost {
     }
 
     /// Handles a version that a peer holds for the local host.
-    pub fn handle_reported_version(&mut self, cx: &GossipContext, version: Version, out: &mut Effects) {
+    pub fn handle_own_version_from_peer(&mut self, cx: &GossipContext, version: Version, out: &mut Effects) {
         if version > self.version {
             self.supersede_version(cx, version, out);
         }
@@ -408,7 +410,8 @@ impl LocalHost {
 
     /// Starts an incarnation above `version`, which came from an earlier run, a forger or a duplicate host.
     fn supersede_version(&mut self, cx: &GossipContext, version: Version, out: &mut Effects) {
-        if cx.clock.is_implausible(cx.now, version.incarnation) || !self.refutation_rate_limit.try_take(cx.now) {
+        if cx.clock.is_incarnation_too_high(cx.now, version.incarnation) || !self.refutation_rate_limit.try_take(cx.now)
+        {
             return;
         }
         let max_incarnation = cx.clock.max_local_incarnation(cx.now);
@@ -529,9 +532,9 @@ impl LocalHost {
     }
 
     /// Applies reloaded settings and keys.
-    pub fn apply_reload(&mut self, cx: &GossipContext, metadata_facts: Body, key_ids: Vec<u8>, out: &mut Effects) {
-        if (&self.identity.metadata_facts, &self.identity.key_ids) != (&metadata_facts, &key_ids) {
-            self.identity.metadata_facts = metadata_facts;
+    pub fn apply_reload(&mut self, cx: &GossipContext, encoded_metadata: Body, key_ids: Vec<u8>, out: &mut Effects) {
+        if (&self.identity.encoded_metadata, &self.identity.key_ids) != (&encoded_metadata, &key_ids) {
+            self.identity.encoded_metadata = encoded_metadata;
             self.identity.key_ids = key_ids;
             self.renew_and_broadcast_metadata(cx, out);
         }
@@ -546,9 +549,9 @@ impl LocalHost {
 
     /// Starts an incarnation of at least `hint`, so that a machine restored from a snapshot supersedes the records that
     /// it published after the snapshot.
-    pub fn begin_incarnation(&mut self, hint: u64, out: &mut Effects) {
+    pub fn begin_incarnation(&mut self, min_incarnation: u64, out: &mut Effects) {
         if let Some(next) = self.version.next_incarnation() {
-            self.version = Version { incarnation: next.incarnation.max(hint), sequence: 0 };
+            self.version = Version { incarnation: next.incarnation.max(min_incarnation), sequence: 0 };
         }
         out.push(Effect::GenerateSession);
     }
@@ -563,8 +566,8 @@ impl LocalHost {
             .filter(|(chain_incarnation, _)| *chain_incarnation == version.incarnation)
             .map(|(_, hash_chain)| hash_chain);
         let end = hash_chain.map(|hash_chain| {
-            version.sequence = hash_chain.anchor().0.saturating_add(HASH_CHAIN_LENGTH);
-            hash_chain.last_link()
+            version.sequence = hash_chain.initial_sequence_and_hash().0.saturating_add(HASH_CHAIN_LENGTH);
+            hash_chain.last_hash()
         });
         self.version = version;
         out.push(Effect::BroadcastDeparture(Departure { id: self.id, version, end, tail: Body::default() }));

@@ -1,6 +1,6 @@
 //! The gossip protocol as a state machine without I/O.
 //!
-//! [`Node::step`] processes one [`NodeInput`], and [`Node::next_deadline`] returns the time of the next [`Input::Tick`].
+//! [`Node::step`] processes one [`NodeInput`], and [`Node::next_deadline`] returns the time of the next [`NodeInput::Tick`].
 //! Encoding, encryption and sockets belong to other modules. docs/internals/gossip.md explains the design.
 //!
 //! N is the number of hosts and T the report interval. A host publishes a *metadata* record, which rarely changes, and

@@ -18,7 +18,7 @@ pub struct Identity {
     /// Additional addresses.
     pub extra_addresses: Vec<IpAddr>,
     /// Metadata from the configuration. Each sample adds the measured values.
-    pub metadata_facts: Body,
+    pub encoded_metadata: Body,
     /// Ids (first hash byte) of the cluster keys, in order of preference.
     pub key_ids: Vec<u8>,
 }
@@ -29,7 +29,7 @@ pub struct Settings {
     /// The report interval T, from 0.2 to 300 s.
     pub interval: Duration,
     /// Whether the host only collects data and accepts no work.
-    pub collector: bool,
+    pub is_monitor_only: bool,
     /// The addresses allowed to participate.
     pub allowed_networks: NetworkList,
     /// Maximum table size.

@@ -19,7 +19,7 @@ pub(crate) fn identity(host: u8) -> Identity {
         name: format!("h{host}").parse().unwrap(),
         endpoint: endpoint(host),
         extra_addresses: Vec::new(),
-        metadata_facts: Body::default(),
+        encoded_metadata: Body::default(),
         key_ids: vec![7],
     }
 }
@@ -48,7 +48,7 @@ pub(crate) fn report(host: u8, version: Version, content: u8, tail: Body) -> Rep
 pub(crate) fn settings(hosts_max: usize) -> Settings {
     Settings {
         interval: Duration::from_secs(20),
-        collector: false,
+        is_monitor_only: false,
         allowed_networks: NetworkList::default(),
         hosts_max,
         max_datagram_bytes: 1200,

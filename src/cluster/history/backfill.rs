@@ -10,15 +10,15 @@ use serde::{Deserialize, Serialize};
 
 use super::metric::MISSING_SAMPLE;
 use super::ring::{HostRingBuffers, ring_index};
-use super::{HOSTS_MAX, History, Metric, RecordedState, STEP_DURATION, STEPS_PER_CELL, StateChange, push_event};
+use super::{HOSTS_MAX, History, Metric, RecordedState, STEP_DURATION, STEPS_PER_AGGREGATE, StateChange, push_event};
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{BackfillMessage, BackfilledPeriod, HostName, NodeId, Timestamp};
 
 /// A piece fits the smallest datagram.
-const REPLY_PIECE_BYTES_MAX: usize = 900;
+const REPLY_CHUNK_BYTES_MAX: usize = 900;
 
 /// Pieces sent per sample interval to all requesters together, which keeps backfill below 1.5 kB/s.
-const REPLY_PIECES_PER_STEP_MAX: usize = 8;
+const REPLY_CHUNKS_PER_STEP_MAX: usize = 8;
 
 /// Unanswered requests after which a peer counts as silent, and silent peers after which backfill stops.
 const UNANSWERED_REQUESTS_MAX: u8 = 3;
@@ -81,9 +81,9 @@ struct ReceivedMetricColumn<'a> {
     last_sample_age_seconds: u32,
     metric: Metric,
     /// How long ago the last cell ended.
-    last_cell_age_seconds: u32,
+    last_aggregate_age_seconds: u32,
     /// Two bytes each.
-    cells: &'a [u8],
+    aggregates: &'a [u8],
 }
 
 impl BackfilledRange {
@@ -99,9 +99,9 @@ impl BackfilledRange {
 
 impl HistoryGap {
     /// Returns `None` if the range holds no complete cell or too many ranges are backfilled already.
-    pub fn between(from: u64, to: u64, backfilled: &[BackfilledRange]) -> Option<Self> {
-        let has_cell = (to / STEPS_PER_CELL as u64) > from.div_ceil(STEPS_PER_CELL as u64);
-        (has_cell && backfilled.len() < BACKFILLED_RANGES_MAX).then_some(Self {
+    pub fn from_step_range(from: u64, to: u64, backfilled: &[BackfilledRange]) -> Option<Self> {
+        let has_aggregate = (to / STEPS_PER_AGGREGATE as u64) > from.div_ceil(STEPS_PER_AGGREGATE as u64);
+        (has_aggregate && backfilled.len() < BACKFILLED_RANGES_MAX).then_some(Self {
             from,
             to,
             peer: None,
@@ -148,7 +148,7 @@ impl History {
         });
         self.gap?;
         let mut out = Writer::default();
-        out.array(3);
+        out.array_header(3);
         out.uint(self.seconds_since(now, gap.from));
         out.uint(self.seconds_since(now, gap.to));
         write_cursor(&mut out, gap.cursor);
@@ -163,49 +163,49 @@ impl History {
         now.before(Duration::from_secs(seconds.into())).since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs()
     }
 
-    /// Handles a message from `sender` and returns the replies. `pieces_sent` counts the pieces sent in this interval.
-    pub fn handle_backfill(
+    /// Handles a message from `sender` and returns the replies. `chunks_sent` counts the pieces sent in this interval.
+    pub fn handle_backfill_message(
         &mut self,
         now: Timestamp,
         sender: NodeId,
         message: &BackfillMessage,
-        pieces_sent: &mut usize,
+        chunks_sent: &mut usize,
     ) -> Vec<BackfillMessage> {
         match message {
             BackfillMessage::Asked(payload) => {
                 let Ok(request) = read_request(payload) else { return Vec::new() };
-                let pieces =
-                    self.encode_reply_pieces(now, &request, REPLY_PIECES_PER_STEP_MAX.saturating_sub(*pieces_sent));
-                *pieces_sent += pieces.len();
-                pieces.into_iter().map(|piece| BackfillMessage::Told(piece.into())).collect()
+                let chunks =
+                    self.encode_reply_chunks(now, &request, REPLY_CHUNKS_PER_STEP_MAX.saturating_sub(*chunks_sent));
+                *chunks_sent += chunks.len();
+                chunks.into_iter().map(|chunk| BackfillMessage::Told(chunk.into())).collect()
             }
-            BackfillMessage::Told(piece) => {
+            BackfillMessage::Told(chunk) => {
                 // The rest of a malformed piece is ignored.
-                let _ = self.merge_reply_piece(now, sender, piece);
+                let _ = self.merge_reply_chunk(now, sender, chunk);
                 Vec::new()
             }
         }
     }
 
-    fn encode_reply_pieces(&self, now: Timestamp, request: &BackfillRequest, max_pieces: usize) -> Vec<Vec<u8>> {
-        let current_cell = self.step / STEPS_PER_CELL as u64;
-        let from = self.step_at_seconds_ago(now, request.from_seconds_ago).div_ceil(STEPS_PER_CELL as u64);
-        let from = from.max((current_cell + 1).saturating_sub(self.cells as u64));
-        let until =
-            (self.step_at_seconds_ago(now, request.until_seconds_ago) / STEPS_PER_CELL as u64).min(current_cell);
-        let (mut next, mut pieces) = (Some(request.cursor), Vec::new());
-        while let Some(cursor) = next.filter(|_| pieces.len() < max_pieces) {
+    fn encode_reply_chunks(&self, now: Timestamp, request: &BackfillRequest, max_chunks: usize) -> Vec<Vec<u8>> {
+        let current_aggregate = self.step / STEPS_PER_AGGREGATE as u64;
+        let from = self.step_at_seconds_ago(now, request.from_seconds_ago).div_ceil(STEPS_PER_AGGREGATE as u64);
+        let from = from.max((current_aggregate + 1).saturating_sub(self.aggregate_count as u64));
+        let until = (self.step_at_seconds_ago(now, request.until_seconds_ago) / STEPS_PER_AGGREGATE as u64)
+            .min(current_aggregate);
+        let (mut next, mut chunks) = (Some(request.cursor), Vec::new());
+        while let Some(cursor) = next.filter(|_| chunks.len() < max_chunks) {
             let (columns, next_cursor) = self.encode_columns(now, cursor, from..until);
             next = next_cursor;
             let mut out = Writer::default();
-            out.array(4);
+            out.array_header(4);
             write_cursor(&mut out, cursor);
             out.bool(next.is_none());
             write_cursor(&mut out, next.unwrap_or(cursor));
-            out.raw(&columns);
-            pieces.push(out.into_bytes());
+            out.append_raw_bytes(&columns);
+            chunks.push(out.into_bytes());
         }
-        pieces
+        chunks
     }
 
     /// The columns that fit in one piece, and the cursor for the next piece.
@@ -213,15 +213,17 @@ impl History {
         &self,
         now: Timestamp,
         from: BackfillCursor,
-        cells: std::ops::Range<u64>,
+        aggregates: std::ops::Range<u64>,
     ) -> (Vec<u8>, Option<BackfillCursor>) {
         let mut columns = Vec::new();
         let mut length = 0;
-        for (id, ring) in self.hosts.range(from.0..) {
+        for (id, host_buffers) in self.hosts.range(from.0..) {
             let first_metric = if *id == from.0 { from.1 } else { 0 };
             for (number, metric) in (0..).zip(BACKFILLED_METRICS).filter(|(number, _)| *number >= first_metric) {
-                let Some(column) = self.encode_column(now, *id, ring, metric, cells.clone()) else { continue };
-                if length + column.len() > REPLY_PIECE_BYTES_MAX {
+                let Some(column) = self.encode_column(now, *id, host_buffers, metric, aggregates.clone()) else {
+                    continue;
+                };
+                if length + column.len() > REPLY_CHUNK_BYTES_MAX {
                     return (encode_array(&columns), Some((*id, number)));
                 }
                 length += column.len();
@@ -235,47 +237,52 @@ impl History {
         &self,
         now: Timestamp,
         id: NodeId,
-        ring: &HostRingBuffers,
+        host_buffers: &HostRingBuffers,
         metric: Metric,
-        cells: std::ops::Range<u64>,
+        aggregates: std::ops::Range<u64>,
     ) -> Option<Vec<u8>> {
-        let stored = &ring.columns[metric as usize].as_ref()?.cells;
+        let stored = &host_buffers.columns[metric as usize].as_ref()?.aggregates;
         let is_backfilled = |cell: u64| {
-            self.backfilled_ranges.iter().any(|range| (range.from..range.to).contains(&(cell * STEPS_PER_CELL as u64)))
+            self.backfilled_ranges
+                .iter()
+                .any(|range| (range.from..range.to).contains(&(cell * STEPS_PER_AGGREGATE as u64)))
         };
-        let local_cell = |cell: u64| {
+        let local_aggregate = |cell: u64| {
             stored
-                .get(ring_index(cell, self.cells.max(1)))
+                .get(ring_index(cell, self.aggregate_count.max(1)))
                 .copied()
-                .filter(|_| cell >= ring.first_step / STEPS_PER_CELL as u64 && !is_backfilled(cell))
+                .filter(|_| cell >= host_buffers.first_step / STEPS_PER_AGGREGATE as u64 && !is_backfilled(cell))
         };
-        let is_known = |cell: &u64| local_cell(*cell).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
-        let (first, last) = (cells.clone().find(is_known)?, cells.rev().find(is_known)?);
-        let departure_code = match ring.state {
+        let is_known = |cell: &u64| local_aggregate(*cell).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
+        let (first, last) = (aggregates.clone().find(is_known)?, aggregates.rev().find(is_known)?);
+        let departure_code = match host_buffers.state {
             RecordedState::Left => 1_u8,
             RecordedState::Dead => 2,
             RecordedState::Up | RecordedState::Drained(_) | RecordedState::Suspected => 0,
         };
-        let cell_bytes = |cell| local_cell(cell).map_or([MISSING_SAMPLE, MISSING_SAMPLE], |(mean, max)| [mean, max]);
-        let bytes: Vec<u8> = (first..=last).flat_map(cell_bytes).collect();
+        let aggregate_bytes =
+            |cell| local_aggregate(cell).map_or([MISSING_SAMPLE, MISSING_SAMPLE], |(mean, max)| [mean, max]);
+        let bytes: Vec<u8> = (first..=last).flat_map(aggregate_bytes).collect();
         let mut out = Writer::default();
-        out.array(7);
+        out.array_header(7);
         out.id(id);
-        out.text(ring.name.as_str());
+        out.text(host_buffers.name.as_str());
         out.uint(departure_code);
-        out.uint(self.seconds_since(now, ring.last_step));
+        out.uint(self.seconds_since(now, host_buffers.last_step));
         out.uint(metric as u8);
-        out.uint(self.seconds_since(now, (last + 1) * STEPS_PER_CELL as u64));
+        out.uint(self.seconds_since(now, (last + 1) * STEPS_PER_AGGREGATE as u64));
         out.bytes(&bytes);
         Some(out.into_bytes())
     }
 
-    fn merge_reply_piece(&mut self, now: Timestamp, sender: NodeId, piece: &[u8]) -> Result<(), CborError> {
+    fn merge_reply_chunk(&mut self, now: Timestamp, sender: NodeId, chunk: &[u8]) -> Result<(), CborError> {
         let Some(gap) = self.gap.filter(|gap| gap.peer == Some(sender) && !gap.is_finished) else {
             return Ok(());
         };
-        let Some(sender_name) = self.hosts.get(&sender).map(|ring| ring.name.clone()) else { return Ok(()) };
-        let mut reader = Reader::new(piece);
+        let Some(sender_name) = self.hosts.get(&sender).map(|host_buffers| host_buffers.name.clone()) else {
+            return Ok(());
+        };
+        let mut reader = Reader::new(chunk);
         reader.expect_array(4)?;
         let cursor = read_cursor(&mut reader)?;
         // A piece was lost. The next request resumes from it.
@@ -284,7 +291,7 @@ impl History {
         }
         let (is_last, next) = (reader.bool()?, read_cursor(&mut reader)?);
         let mut has_new_data = false;
-        for _ in 0..reader.array()? {
+        for _ in 0..reader.array_header()? {
             let column = read_column(&mut reader)?;
             if let Some(from) = self.fill_gap_from_column(now, gap, &column) {
                 has_new_data = true;
@@ -320,47 +327,54 @@ impl History {
     /// Narrows `gap` to the cells for which no host has data. One cell at either end does not count, because the
     /// cell boundaries of two daemons differ.
     fn remaining_gap(&self, gap: HistoryGap) -> Option<HistoryGap> {
-        const STEPS: u64 = STEPS_PER_CELL as u64;
-        let oldest = (self.step / STEPS + 1).saturating_sub(self.cells as u64);
-        let cells = gap.from.div_ceil(STEPS).max(oldest) + 1..(gap.to / STEPS).saturating_sub(1);
+        const STEPS: u64 = STEPS_PER_AGGREGATE as u64;
+        let oldest = (self.step / STEPS + 1).saturating_sub(self.aggregate_count as u64);
+        let aggregates = gap.from.div_ceil(STEPS).max(oldest) + 1..(gap.to / STEPS).saturating_sub(1);
         let is_empty = |cell: &u64| {
-            let mut columns = self.hosts.values().flat_map(|ring| ring.columns.iter().flatten());
+            let mut columns = self.hosts.values().flat_map(|host_buffers| host_buffers.columns.iter().flatten());
             columns.all(|column| {
-                column.cells.get(ring_index(*cell, self.cells)).is_none_or(|(mean, _)| *mean == MISSING_SAMPLE)
+                column
+                    .aggregates
+                    .get(ring_index(*cell, self.aggregate_count))
+                    .is_none_or(|(mean, _)| *mean == MISSING_SAMPLE)
             })
         };
-        let (first, last) = (cells.clone().find(is_empty)?, cells.rev().find(is_empty)?);
-        HistoryGap::between((first - 1) * STEPS, (last + 2) * STEPS, &self.backfilled_ranges)
+        let (first, last) = (aggregates.clone().find(is_empty)?, aggregates.rev().find(is_empty)?);
+        HistoryGap::from_step_range((first - 1) * STEPS, (last + 2) * STEPS, &self.backfilled_ranges)
             .map(|remaining| HistoryGap { peer: gap.peer, ..remaining })
     }
 
     /// Fills gaps from `column`. Returns the first step covered, or `None` if nothing was new.
     fn fill_gap_from_column(&mut self, now: Timestamp, gap: HistoryGap, column: &ReceivedMetricColumn) -> Option<u64> {
-        let (current_cell, cells) = (self.step / STEPS_PER_CELL as u64, self.cells);
-        let half_cell_seconds = STEP_DURATION.as_secs() as u32 * STEPS_PER_CELL as u32 / 2;
-        let step = |cells_back: u32| {
+        let (current_aggregate, aggregates) = (self.step / STEPS_PER_AGGREGATE as u64, self.aggregate_count);
+        let half_aggregate_seconds = STEP_DURATION.as_secs() as u32 * STEPS_PER_AGGREGATE as u32 / 2;
+        let step = |aggregates_back: u32| {
             self.step_at_seconds_ago(
                 now,
-                column.last_cell_age_seconds.saturating_add(half_cell_seconds + cells_back * 2 * half_cell_seconds),
+                column
+                    .last_aggregate_age_seconds
+                    .saturating_add(half_aggregate_seconds + aggregates_back * 2 * half_aggregate_seconds),
             )
         };
-        let new_cells: Vec<(u64, (u8, u8))> = (0_u32..)
-            .zip(column.cells.chunks_exact(2).rev())
+        let new_aggregates: Vec<(u64, (u8, u8))> = (0_u32..)
+            .zip(column.aggregates.chunks_exact(2).rev())
             .filter(|(_, cell)| cell[0] != MISSING_SAMPLE)
-            .map(|(cells_back, cell)| (step(cells_back), (cell[0], cell[1])))
+            .map(|(aggregates_back, cell)| (step(aggregates_back), (cell[0], cell[1])))
             .filter(|(step, _)| (gap.from..gap.to).contains(step))
-            .map(|(step, cell)| (step / STEPS_PER_CELL as u64, cell))
-            .filter(|(cell, _)| *cell < current_cell && cell + cells as u64 > current_cell)
+            .map(|(step, cell)| (step / STEPS_PER_AGGREGATE as u64, cell))
+            .filter(|(cell, _)| *cell < current_aggregate && cell + aggregates as u64 > current_aggregate)
             .collect();
-        let first = new_cells.iter().map(|(cell, _)| cell * STEPS_PER_CELL as u64).min()?;
+        let first = new_aggregates.iter().map(|(cell, _)| cell * STEPS_PER_AGGREGATE as u64).min()?;
         if !self.hosts.contains_key(&column.host) && !self.add_departed_host(now, column) {
             return None;
         }
-        let ring = self.hosts.get_mut(&column.host)?;
-        ring.first_step = ring.first_step.min(first);
-        let (stored, mut is_new) = (ring.cells_mut(column.metric, self.step, cells), false);
-        for (cell, (mean, max)) in new_cells {
-            if let Some(stored) = stored.get_mut(ring_index(cell, cells)).filter(|stored| stored.0 == MISSING_SAMPLE) {
+        let host_buffers = self.hosts.get_mut(&column.host)?;
+        host_buffers.first_step = host_buffers.first_step.min(first);
+        let (stored, mut is_new) = (host_buffers.aggregates_mut(column.metric, self.step, aggregates), false);
+        for (cell, (mean, max)) in new_aggregates {
+            if let Some(stored) =
+                stored.get_mut(ring_index(cell, aggregates)).filter(|stored| stored.0 == MISSING_SAMPLE)
+            {
                 (*stored, is_new) = ((mean, max.max(mean)), true);
             }
         }
@@ -370,7 +384,7 @@ impl History {
     /// Adds a host that left or died during the gap. A peer could invent these, so they may not outnumber the live
     /// hosts.
     fn add_departed_host(&mut self, now: Timestamp, column: &ReceivedMetricColumn) -> bool {
-        let departed_count = self.hosts.values().filter(|ring| !ring.state.is_alive()).count();
+        let departed_count = self.hosts.values().filter(|host_buffers| !host_buffers.state.is_alive()).count();
         if column.departure_code == 0 || departed_count * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
             return false;
         }
@@ -402,13 +416,13 @@ impl History {
 
 fn encode_array(columns: &[Vec<u8>]) -> Vec<u8> {
     let mut out = Writer::default();
-    out.array(columns.len());
-    columns.iter().for_each(|column| out.raw(column));
+    out.array_header(columns.len());
+    columns.iter().for_each(|column| out.append_raw_bytes(column));
     out.into_bytes()
 }
 
 fn write_cursor(out: &mut Writer, (id, metric): BackfillCursor) {
-    out.array(2);
+    out.array_header(2);
     out.id(id);
     out.uint(metric);
 }
@@ -426,7 +440,7 @@ fn read_request(payload: &[u8]) -> Result<BackfillRequest, CborError> {
         until_seconds_ago: reader.uint()?,
         cursor: read_cursor(&mut reader)?,
     };
-    reader.finish()?;
+    reader.expect_end()?;
     Ok(request)
 }
 
@@ -438,7 +452,7 @@ fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ReceivedMetricColumn<'a>, 
         departure_code: reader.uint()?,
         last_sample_age_seconds: reader.uint()?,
         metric: *BACKFILLED_METRICS.get(reader.uint::<usize>()?).ok_or(CborError::OutOfRange)?,
-        last_cell_age_seconds: reader.uint()?,
-        cells: reader.bytes()?,
+        last_aggregate_age_seconds: reader.uint()?,
+        aggregates: reader.bytes()?,
     })
 }

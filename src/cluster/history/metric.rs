@@ -61,7 +61,7 @@ impl Metric {
     }
 
     /// The current value on `host`, if known.
-    pub(super) fn sample(self, host: &HostView) -> Option<f64> {
+    pub(super) fn current_value(self, host: &HostView) -> Option<f64> {
         let percent = |part: f64, total: f64| (total > 0.0).then(|| 100.0 * part / total);
         match self {
             Self::Load => {

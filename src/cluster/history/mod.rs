@@ -24,7 +24,7 @@ use backfill::{BackfilledRange, HistoryGap};
 pub use metric::Metric;
 pub use persistence::RestoreError;
 use problems::{OpenProblem, ProblemChange};
-use ring::{HostRingBuffers, RING_BYTES_MAX};
+use ring::{HOST_HISTORY_BYTES_MAX, HostRingBuffers};
 
 /// The sample interval.
 pub const STEP_DURATION: Duration = Duration::from_secs(5);
@@ -33,15 +33,15 @@ pub const STEP_DURATION: Duration = Duration::from_secs(5);
 const RECENT_SAMPLE_COUNT: usize = 120;
 
 /// Samples per cell: five minutes.
-const STEPS_PER_CELL: usize = 60;
+const STEPS_PER_AGGREGATE: usize = 60;
 
 /// Cells per hour.
-const CELLS_PER_HOUR: usize = 12;
+const AGGREGATES_PER_HOUR: usize = 12;
 
 /// Memory limit for all hosts together. At the limit, new hosts get no history.
 const HISTORY_BYTES_MAX: usize = 16 << 20;
 
-const HOSTS_MAX: usize = HISTORY_BYTES_MAX / RING_BYTES_MAX;
+const HOSTS_MAX: usize = HISTORY_BYTES_MAX / HOST_HISTORY_BYTES_MAX;
 
 /// Limits on each event log in total and per host, so that a flapping host cannot evict the others' events.
 const EVENTS_MAX: usize = 2_000;
@@ -127,8 +127,8 @@ pub struct History {
     first_step: u64,
     /// The step of the latest sample.
     step: u64,
-    cells: usize,
-    records_users: bool,
+    aggregate_count: usize,
+    should_record_user_counts: bool,
     hosts: BTreeMap<NodeId, HostRingBuffers>,
     events: VecDeque<StateChange>,
     problem_events: VecDeque<ProblemChange>,
@@ -141,23 +141,23 @@ pub struct History {
 }
 
 impl History {
-    /// An empty history that retains `hours`. User counts are recorded only if `records_users` is set.
+    /// An empty history that retains `hours`. User counts are recorded only if `should_record_user_counts` is set.
     #[must_use]
-    pub fn new(now: Timestamp, hours: u8, records_users: bool) -> Self {
-        let cells = usize::from(hours) * CELLS_PER_HOUR;
-        let first_step = (cells * STEPS_PER_CELL) as u64;
+    pub fn new(now: Timestamp, hours: u8, should_record_user_counts: bool) -> Self {
+        let aggregate_count = usize::from(hours) * AGGREGATES_PER_HOUR;
+        let first_step = (aggregate_count * STEPS_PER_AGGREGATE) as u64;
         Self {
             step_zero_time: now.before(STEP_DURATION * u32::try_from(first_step).unwrap_or(u32::MAX)),
             first_step,
             step: first_step,
-            cells,
-            records_users,
+            aggregate_count,
+            should_record_user_counts,
             hosts: BTreeMap::new(),
             events: VecDeque::new(),
             problem_events: VecDeque::new(),
             unrecorded_host_count: 0,
             startup_end_step: first_step + STARTUP_STEPS,
-            gap: HistoryGap::between(0, first_step, &[]),
+            gap: HistoryGap::from_step_range(0, first_step, &[]),
             backfilled_ranges: Vec::new(),
         }
     }
@@ -173,17 +173,17 @@ impl History {
     }
 
     /// Records a sample of all hosts.
-    pub fn record(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
+    pub fn record_host_samples(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
         self.advance_to_step(now.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs());
         self.unrecorded_host_count = 0;
         for host in hosts {
             self.record_host(&host);
         }
         self.mark_missing_hosts_dead();
-        let oldest = self.step.saturating_sub((self.cells * STEPS_PER_CELL) as u64);
+        let oldest = self.step.saturating_sub((self.aggregate_count * STEPS_PER_AGGREGATE) as u64);
         // Short-lived hosts may be fake, so they expire early.
         let newest = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
-        self.hosts.retain(|_, ring| ring.last_step >= if ring.is_old_enough_for_cells() { oldest } else { newest });
+        self.hosts.retain(|_, ring| ring.last_step >= if ring.is_old_enough_to_aggregate() { oldest } else { newest });
         while self.events.front().is_some_and(|event| event.step < oldest) {
             self.events.pop_front();
         }
@@ -209,10 +209,10 @@ impl History {
 
     /// Advances the ring buffers to `target_step`, leaving gaps for skipped steps.
     fn advance_to_step(&mut self, target_step: u64) {
-        let retained_steps = ((self.cells + 1) * STEPS_PER_CELL) as u64;
+        let retained_steps = ((self.aggregate_count + 1) * STEPS_PER_AGGREGATE) as u64;
         for step in (self.step + 1).max(target_step.saturating_sub(retained_steps))..=target_step {
             for ring in self.hosts.values_mut() {
-                ring.start_step(step, self.cells);
+                ring.start_step(step, self.aggregate_count);
             }
         }
         self.step = self.step.max(target_step);
@@ -262,10 +262,12 @@ impl History {
                     *problem = OpenProblem::after_outage(problem.severity, self.step);
                 }
             }
-            problems::record(self.step, host, &mut ring.problems, &mut self.problem_events);
+            problems::record_problem_changes(self.step, host, &mut ring.problems, &mut self.problem_events);
             ring.last_step = self.step;
-            for metric in Metric::ALL.into_iter().filter(|metric| self.records_users || *metric != Metric::Users) {
-                ring.record(self.step, metric, metric.sample(host));
+            for metric in
+                Metric::ALL.into_iter().filter(|metric| self.should_record_user_counts || *metric != Metric::Users)
+            {
+                ring.record_sample(self.step, metric, metric.current_value(host));
             }
         }
     }
@@ -291,13 +293,16 @@ impl History {
             HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
             HistoryQuery::Host(name) => {
                 // A host that changed its address has several ids.
-                let mut rings: Vec<&HostRingBuffers> = self.hosts.values().filter(|ring| ring.name == *name).collect();
-                rings.sort_by_key(|ring| std::cmp::Reverse(ring.last_step));
-                reply.hosts =
-                    rings.into_iter().map(|ring| ring.to_host_history(self.step, self.cells, seconds_ago)).collect();
+                let mut matching_host_buffers: Vec<&HostRingBuffers> =
+                    self.hosts.values().filter(|ring| ring.name == *name).collect();
+                matching_host_buffers.sort_by_key(|ring| std::cmp::Reverse(ring.last_step));
+                reply.hosts = matching_host_buffers
+                    .into_iter()
+                    .map(|ring| ring.to_host_history(self.step, self.aggregate_count, seconds_ago))
+                    .collect();
                 // Events from before a rename carry the old name.
-                let is_renamed = |id: &NodeId| self.hosts.get(id).is_some_and(|ring| ring.name == *name);
-                let events = events.filter(|(host, event)| event.name == *name || is_renamed(host));
+                let has_queried_name = |id: &NodeId| self.hosts.get(id).is_some_and(|ring| ring.name == *name);
+                let events = events.filter(|(host, event)| event.name == *name || has_queried_name(host));
                 reply.events = events.map(|(_, event)| event).collect();
             }
             HistoryQuery::Then(age_seconds) => {
@@ -305,7 +310,7 @@ impl History {
                     / STEP_DURATION.as_secs();
                 let step = step.min(self.step);
                 // Older cells have been overwritten.
-                if self.step.saturating_sub(step) <= (self.cells * STEPS_PER_CELL) as u64 {
+                if self.step.saturating_sub(step) <= (self.aggregate_count * STEPS_PER_AGGREGATE) as u64 {
                     reply.hosts = self.snapshot_at(step, seconds_ago(step));
                 }
             }
@@ -328,7 +333,7 @@ impl History {
                 .map(RecordedState::as_str);
             let state =
                 last_event(id).map(|event| event.new_state.as_str()).or(earliest_state).unwrap_or(ring.state.as_str());
-            let series = ring.values_at_step(step, self.step, self.cells);
+            let series = ring.values_at_step(step, self.step, self.aggregate_count);
             let has_samples = series.iter().any(|series| series.mean.iter().any(Option::is_some));
             // There is no sample for that time.
             let state = if matches!(state, "up" | "drained") && !has_samples { "unknown" } else { state };

@@ -9,7 +9,7 @@ use super::backfill::{BackfilledRange, HistoryGap};
 use super::metric::MISSING_SAMPLE;
 use super::problems::{OpenProblem, ProblemChange};
 use super::ring::{HostRingBuffers, MetricRingBuffer, ring_index};
-use super::{History, Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_CELL, StateChange};
+use super::{History, Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_AGGREGATE, StateChange};
 use crate::facts::Severity;
 use crate::model::cbor::{Reader, Writer};
 use crate::model::{NodeId, Timestamp};
@@ -89,17 +89,22 @@ impl History {
     pub fn save(&self) -> Vec<u8> {
         let column = |column: &MetricRingBuffer| {
             SavedColumn(
-                column.recent.iter().copied().chain(column.cells.iter().flat_map(|cell| [cell.0, cell.1])).collect(),
+                column
+                    .recent
+                    .iter()
+                    .copied()
+                    .chain(column.aggregates.iter().flat_map(|cell| [cell.0, cell.1]))
+                    .collect(),
             )
         };
-        let host = |(id, ring): (&NodeId, &HostRingBuffers)| SavedHost {
+        let host = |(id, host_buffers): (&NodeId, &HostRingBuffers)| SavedHost {
             id: *id.as_bytes(),
-            name: ring.name.to_string(),
-            since: ring.first_step,
-            heard: ring.last_step,
-            condition: ring.state.clone(),
-            columns: ring.columns.iter().map(|metric_ring| metric_ring.as_deref().map(column)).collect(),
-            problems: ring.problems.iter().map(|(name, problem)| (name.clone(), problem.severity)).collect(),
+            name: host_buffers.name.to_string(),
+            since: host_buffers.first_step,
+            heard: host_buffers.last_step,
+            condition: host_buffers.state.clone(),
+            columns: host_buffers.columns.iter().map(|metric_ring| metric_ring.as_deref().map(column)).collect(),
+            problems: host_buffers.problems.iter().map(|(name, problem)| (name.clone(), problem.severity)).collect(),
         };
         let event = |event: &StateChange| SavedEvent {
             step: event.step,
@@ -116,10 +121,10 @@ impl History {
             reason: event.reason.clone(),
         };
         let mut out = Writer::default();
-        out.object(&SavedHistory {
+        out.serde_value(&SavedHistory {
             form: FORMAT_VERSION,
             step: self.step,
-            cells: self.cells,
+            cells: self.aggregate_count,
             hosts: self.hosts.iter().map(host).collect(),
             events: self.events.iter().map(event).collect(),
             first: self.first_step,
@@ -132,12 +137,12 @@ impl History {
 
     /// Restores history that was saved `age` ago, keeping what fits the current retention. The time since is a gap.
     pub fn restore_from_bytes(self, now: Timestamp, bytes: &[u8], age: Duration) -> Result<Self, RestoreError> {
-        let Header { form: version } = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
+        let Header { form: version } = Reader::new(bytes).serde_value().map_err(|_| RestoreError::Damaged)?;
         if version != u64::from(FORMAT_VERSION) {
             return Err(RestoreError::Format(version));
         }
-        let saved: SavedHistory = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
-        if age.as_secs() >= STEP_DURATION.as_secs() * (self.cells * STEPS_PER_CELL) as u64 {
+        let saved: SavedHistory = Reader::new(bytes).serde_value().map_err(|_| RestoreError::Damaged)?;
+        if age.as_secs() >= STEP_DURATION.as_secs() * (self.aggregate_count * STEPS_PER_AGGREGATE) as u64 {
             return Ok(self);
         }
         self.restore_from_saved(now, saved, age).ok_or(RestoreError::Damaged)
@@ -150,21 +155,24 @@ impl History {
             let (recent, cells) = bytes.split_at_checked(RECENT_SAMPLE_COUNT)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
             let fits = cells.is_empty() || cells.len() == saved.cells;
-            let cells = resize_cell_ring(&cells, saved.step, self.cells);
-            fits.then(|| Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, cells })))?
+            let cells = resize_aggregate_buffer(&cells, saved.step, self.aggregate_count);
+            fits.then(|| Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, aggregates: cells })))?
         };
         let host = |host: SavedHost| {
-            let mut ring = HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
-            ring.last_step = host.heard.clamp(ring.first_step, saved.step);
+            let mut host_buffers =
+                HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
+            host_buffers.last_step = host.heard.clamp(host_buffers.first_step, saved.step);
             let reopen = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
-            ring.problems = host.problems.into_iter().map(reopen).collect();
-            let columns = ring.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
-            for ((slot, saved), _) in columns.filter(|(_, metric)| self.records_users || *metric != Metric::Users) {
+            host_buffers.problems = host.problems.into_iter().map(reopen).collect();
+            let columns = host_buffers.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
+            for ((slot, saved), _) in
+                columns.filter(|(_, metric)| self.should_record_user_counts || *metric != Metric::Users)
+            {
                 if let Some(saved) = saved {
                     *slot = Some(column(saved)?);
                 }
             }
-            Some((NodeId::from_bytes(host.id), ring))
+            Some((NodeId::from_bytes(host.id), host_buffers))
         };
         let event = |event: SavedEvent| {
             let name = event.name.parse().ok()?;
@@ -187,19 +195,22 @@ impl History {
         self.step_zero_time = now.before(age + STEP_DURATION * u32::try_from(saved.step).ok()?);
         // Hosts in the first samples after a restart have not newly joined.
         self.startup_end_step = restart_step + super::STARTUP_STEPS;
-        self.gap =
-            HistoryGap::between(saved.absent_from.unwrap_or(saved.step + 1), restart_step, &self.backfilled_ranges);
+        self.gap = HistoryGap::from_step_range(
+            saved.absent_from.unwrap_or(saved.step + 1),
+            restart_step,
+            &self.backfilled_ranges,
+        );
         Some(self)
     }
 }
 
 /// Copies the newest cells that were complete at `step` into a ring of `len` cells.
-fn resize_cell_ring(old: &[(u8, u8)], step: u64, len: usize) -> Box<[(u8, u8)]> {
+fn resize_aggregate_buffer(old: &[(u8, u8)], step: u64, len: usize) -> Box<[(u8, u8)]> {
     if old.is_empty() {
         return Box::default();
     }
     let mut new = vec![(MISSING_SAMPLE, MISSING_SAMPLE); len];
-    for cell in (0..step / STEPS_PER_CELL as u64).rev().take(len.min(old.len())) {
+    for cell in (0..step / STEPS_PER_AGGREGATE as u64).rev().take(len.min(old.len())) {
         new[ring_index(cell, len)] = old[ring_index(cell, old.len())];
     }
     new.into()

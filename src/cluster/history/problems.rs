@@ -60,10 +60,10 @@ impl ProblemChange {
 }
 
 /// Updates the `open` problems of the live `host`, by name, and logs the changes.
-pub(super) fn record(
+pub(super) fn record_problem_changes(
     step: u64,
     host: &HostView,
-    open: &mut BTreeMap<String, OpenProblem>,
+    open_problems: &mut BTreeMap<String, OpenProblem>,
     log: &mut VecDeque<ProblemChange>,
 ) {
     let mut push = |severity, reason| {
@@ -72,14 +72,17 @@ pub(super) fn record(
     for problem in Problem::list(host) {
         let current = OpenProblem { severity: problem.severity, ends_at: step + RECOVERY_STEPS };
         // A hostile host could otherwise fill the memory with new names.
-        if open.len() >= OPEN_PROBLEMS_MAX && !open.contains_key(&problem.name) {
+        if open_problems.len() >= OPEN_PROBLEMS_MAX && !open_problems.contains_key(&problem.name) {
             continue;
         }
-        if open.insert(problem.name.clone(), current).is_none_or(|previous| previous.severity != problem.severity) {
+        if open_problems
+            .insert(problem.name.clone(), current)
+            .is_none_or(|previous| previous.severity != problem.severity)
+        {
             push(Some(problem.severity), problem.to_string());
         }
     }
-    open.retain(|name, problem| {
+    open_problems.retain(|name, problem| {
         let has_ended = step >= problem.ends_at;
         if has_ended {
             push(None, name.clone());

@@ -4,27 +4,27 @@ use std::collections::BTreeMap;
 
 use super::metric::MISSING_SAMPLE;
 use super::problems::OpenProblem;
-use super::{Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_CELL};
+use super::{Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_AGGREGATE};
 use crate::model::{HistorySpan, HostHistory, HostName, MetricSeries};
 
 /// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
 /// data.
-const STEPS_BEFORE_CELL_ALLOCATION: u64 = STEPS_PER_CELL as u64;
+const STEPS_BEFORE_FIRST_AGGREGATE: u64 = STEPS_PER_AGGREGATE as u64;
 
 /// Size of one host over 24 hours: four metrics of 696 bytes, plus overhead.
-pub(super) const RING_BYTES_MAX: usize = 3 << 10;
+pub(super) const HOST_HISTORY_BYTES_MAX: usize = 3 << 10;
 
 /// The samples of one metric.
 #[derive(Clone, Debug)]
 pub(super) struct MetricRingBuffer {
     pub recent: [u8; RECENT_SAMPLE_COUNT],
     /// Mean and maximum of each cell. Empty for a new host.
-    pub cells: Box<[(u8, u8)]>,
+    pub aggregates: Box<[(u8, u8)]>,
 }
 
 impl Default for MetricRingBuffer {
     fn default() -> Self {
-        Self { recent: [MISSING_SAMPLE; RECENT_SAMPLE_COUNT], cells: Box::default() }
+        Self { recent: [MISSING_SAMPLE; RECENT_SAMPLE_COUNT], aggregates: Box::default() }
     }
 }
 
@@ -51,26 +51,29 @@ impl HostRingBuffers {
     }
 
     /// Whether the host has lived long enough to get cells.
-    pub fn is_old_enough_for_cells(&self) -> bool {
-        self.last_step - self.first_step >= STEPS_BEFORE_CELL_ALLOCATION
+    pub fn is_old_enough_to_aggregate(&self) -> bool {
+        self.last_step - self.first_step >= STEPS_BEFORE_FIRST_AGGREGATE
     }
 
     /// Starts an empty step. At a cell boundary, aggregates the finished cell.
-    pub fn start_step(&mut self, step: u64, cells: usize) {
-        let is_old_enough_for_cells = self.is_old_enough_for_cells();
+    pub fn start_step(&mut self, step: u64, aggregates: usize) {
+        let is_old_enough_to_aggregate = self.is_old_enough_to_aggregate();
         for (metric, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
-            if step.is_multiple_of(STEPS_PER_CELL as u64) && cells > 0 {
-                let is_new = column.cells.is_empty() && is_old_enough_for_cells;
+            if step.is_multiple_of(STEPS_PER_AGGREGATE as u64) && aggregates > 0 {
+                let is_new = column.aggregates.is_empty() && is_old_enough_to_aggregate;
                 if is_new {
-                    column.cells = vec![(MISSING_SAMPLE, MISSING_SAMPLE); cells].into();
+                    column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
                 }
                 // For a new host, aggregate all recent samples.
-                for cells_back in 1..=if is_new { (RECENT_SAMPLE_COUNT / STEPS_PER_CELL) as u64 } else { 1 } {
-                    let Some(cell) = (step / STEPS_PER_CELL as u64).checked_sub(cells_back) else { break };
-                    let aggregated =
-                        column.aggregate(metric, cell * STEPS_PER_CELL as u64, (cell + 1) * STEPS_PER_CELL as u64);
-                    if let Some(stored) = column.cells.get_mut(ring_index(cell, cells)) {
+                for cells_back in 1..=if is_new { (RECENT_SAMPLE_COUNT / STEPS_PER_AGGREGATE) as u64 } else { 1 } {
+                    let Some(cell) = (step / STEPS_PER_AGGREGATE as u64).checked_sub(cells_back) else { break };
+                    let aggregated = column.mean_and_max(
+                        metric,
+                        cell * STEPS_PER_AGGREGATE as u64,
+                        (cell + 1) * STEPS_PER_AGGREGATE as u64,
+                    );
+                    if let Some(stored) = column.aggregates.get_mut(ring_index(cell, aggregates)) {
                         *stored = aggregated;
                     }
                 }
@@ -79,7 +82,7 @@ impl HostRingBuffers {
         }
     }
 
-    pub fn record(&mut self, step: u64, metric: Metric, value: Option<f64>) {
+    pub fn record_sample(&mut self, step: u64, metric: Metric, value: Option<f64>) {
         let column = &mut self.columns[metric as usize];
         if let Some(value) = value {
             column.get_or_insert_with(Box::default).recent[ring_index(step, RECENT_SAMPLE_COUNT)] =
@@ -88,24 +91,25 @@ impl HostRingBuffers {
     }
 
     /// The cells of a metric at `step`. If they must be allocated, only the last finished cell is filled.
-    pub fn cells_mut(&mut self, metric: Metric, step: u64, cells: usize) -> &mut [(u8, u8)] {
+    pub fn aggregates_mut(&mut self, metric: Metric, step: u64, aggregates: usize) -> &mut [(u8, u8)] {
         let column = self.columns[metric as usize].get_or_insert_with(Box::default);
-        if column.cells.is_empty() {
-            column.cells = vec![(MISSING_SAMPLE, MISSING_SAMPLE); cells].into();
-            let current_cell_start = step / STEPS_PER_CELL as u64 * STEPS_PER_CELL as u64;
-            if let Some(previous_cell_start) = current_cell_start.checked_sub(STEPS_PER_CELL as u64) {
-                column.cells[ring_index(previous_cell_start / STEPS_PER_CELL as u64, cells)] =
-                    column.aggregate(metric, previous_cell_start, current_cell_start);
+        if column.aggregates.is_empty() {
+            column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
+            let current_aggregate_start = step / STEPS_PER_AGGREGATE as u64 * STEPS_PER_AGGREGATE as u64;
+            if let Some(previous_cell_start) = current_aggregate_start.checked_sub(STEPS_PER_AGGREGATE as u64) {
+                column.aggregates[ring_index(previous_cell_start / STEPS_PER_AGGREGATE as u64, aggregates)] =
+                    column.mean_and_max(metric, previous_cell_start, current_aggregate_start);
             }
         }
-        &mut column.cells
+        &mut column.aggregates
     }
 
     /// The full history up to `step`.
-    pub fn to_host_history(&self, step: u64, cells: usize, seconds_ago: impl Fn(u64) -> u64) -> HostHistory {
+    pub fn to_host_history(&self, step: u64, aggregates: usize, seconds_ago: impl Fn(u64) -> u64) -> HostHistory {
         let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64));
-        let current_cell = step / STEPS_PER_CELL as u64;
-        let first_cell = (self.first_step / STEPS_PER_CELL as u64).max((current_cell + 1).saturating_sub(cells as u64));
+        let current_aggregate = step / STEPS_PER_AGGREGATE as u64;
+        let first_aggregate = (self.first_step / STEPS_PER_AGGREGATE as u64)
+            .max((current_aggregate + 1).saturating_sub(aggregates as u64));
         HostHistory {
             name: self.name.clone(),
             state: self.state.as_str().to_owned(),
@@ -119,11 +123,11 @@ impl HostRingBuffers {
                 }
             }),
             day: self.build_history_span(
-                (STEP_DURATION.as_secs() * STEPS_PER_CELL as u64) as u32,
+                (STEP_DURATION.as_secs() * STEPS_PER_AGGREGATE as u64) as u32,
                 seconds_ago(step),
                 |metric, column| {
-                    let cell = |cell: u64| column.decode_cell(metric, cell, step, cells);
-                    let (mean, max) = (first_cell..=current_cell).map(cell).unzip();
+                    let cell = |cell: u64| column.decode_aggregate(metric, cell, step, aggregates);
+                    let (mean, max) = (first_aggregate..=current_aggregate).map(cell).unzip();
                     MetricSeries { figure: metric.name().to_owned(), mean, max }
                 },
             ),
@@ -142,13 +146,13 @@ impl HostRingBuffers {
     }
 
     /// The values at `step`. `latest_step` is the step of the newest sample.
-    pub fn values_at_step(&self, step: u64, latest_step: u64, cells: usize) -> Vec<MetricSeries> {
+    pub fn values_at_step(&self, step: u64, latest_step: u64, aggregates: usize) -> Vec<MetricSeries> {
         let is_recent = latest_step.saturating_sub(step) < RECENT_SAMPLE_COUNT as u64;
         let series = |metric: Metric, column: &MetricRingBuffer| {
             let (mean, max) = if is_recent {
                 (metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]), None)
             } else {
-                column.decode_cell(metric, step / STEPS_PER_CELL as u64, latest_step, cells)
+                column.decode_aggregate(metric, step / STEPS_PER_AGGREGATE as u64, latest_step, aggregates)
             };
             MetricSeries {
                 figure: metric.name().to_owned(),
@@ -162,7 +166,7 @@ impl HostRingBuffers {
 
 impl MetricRingBuffer {
     /// Mean and maximum of a range of recent steps.
-    fn aggregate(&self, metric: Metric, from: u64, to: u64) -> (u8, u8) {
+    fn mean_and_max(&self, metric: Metric, from: u64, to: u64) -> (u8, u8) {
         let bytes = (from..to)
             .map(|step| self.recent[ring_index(step, RECENT_SAMPLE_COUNT)])
             .filter(|byte| *byte != MISSING_SAMPLE);
@@ -174,12 +178,12 @@ impl MetricRingBuffer {
     }
 
     /// Decoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
-    fn decode_cell(&self, metric: Metric, cell: u64, step: u64, cells: usize) -> (Option<u16>, Option<u16>) {
-        let (from, to) = (cell * STEPS_PER_CELL as u64, ((cell + 1) * STEPS_PER_CELL as u64).min(step + 1));
-        let stored = self.cells.get(ring_index(cell, cells.max(1))).copied();
-        let (mean, max) = match stored.filter(|_| (cell + 1) * STEPS_PER_CELL as u64 <= step) {
+    fn decode_aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (Option<u16>, Option<u16>) {
+        let (from, to) = (cell * STEPS_PER_AGGREGATE as u64, ((cell + 1) * STEPS_PER_AGGREGATE as u64).min(step + 1));
+        let stored = self.aggregates.get(ring_index(cell, aggregates.max(1))).copied();
+        let (mean, max) = match stored.filter(|_| (cell + 1) * STEPS_PER_AGGREGATE as u64 <= step) {
             Some(stored) => stored,
-            None if step - from < RECENT_SAMPLE_COUNT as u64 => self.aggregate(metric, from, to),
+            None if step - from < RECENT_SAMPLE_COUNT as u64 => self.mean_and_max(metric, from, to),
             None => (MISSING_SAMPLE, MISSING_SAMPLE),
         };
         (metric.decode_rounded(mean), metric.decode_rounded(max))

@@ -33,7 +33,7 @@ const START: Timestamp = Timestamp::from_micros(77);
 /// Samples these hosts in each of `steps`.
 fn record_steps(history: &mut History, steps: std::ops::RangeInclusive<u32>, hosts: &[HostView]) -> Timestamp {
     for step in steps.clone() {
-        history.record(START.after(STEP_DURATION * step), hosts.iter().cloned());
+        history.record_host_samples(START.after(STEP_DURATION * step), hosts.iter().cloned());
     }
     START.after(STEP_DURATION * *steps.end())
 }
@@ -109,7 +109,7 @@ fn host_with_checks(checks: &[(HealthCheckLevel, &str, &str)]) -> [HostView; 1] 
     let results: Vec<_> =
         checks.iter().map(|(level, name, message)| HealthCheckResult::new(*level, name, message)).collect();
     let mut facts = HostFacts::default();
-    HealthCheckResult::add_all_to(&results, &mut facts);
+    HealthCheckResult::add_results_to_facts(&results, &mut facts);
     [HostView { further: facts.metadata_facts, ..host("a", 0.5) }]
 }
 
@@ -119,7 +119,7 @@ fn event_texts(history: &History, now: Timestamp) -> Vec<String> {
 }
 
 #[test]
-fn each_problem_logs_start_escalation_and_end() {
+fn health_problem_start_escalation_and_recovery_are_logged() {
     let mut history = History::new(START, 24, false);
     let reboot = (HealthCheckLevel::Warning, "reboot", "due");
     record_steps(&mut history, 0..=10, &host_with_checks(&[reboot]));
@@ -134,7 +134,7 @@ fn each_problem_logs_start_escalation_and_end() {
 }
 
 #[test]
-fn restarts_neither_end_nor_repeat_problems() {
+fn ongoing_health_problem_is_logged_once_across_restarts() {
     let mut history = History::new(START, 24, false);
     let failing = host_with_checks(&[(HealthCheckLevel::Failing, "sshd", "refuses")]);
     record_steps(&mut history, 0..=10, &failing);
@@ -148,7 +148,7 @@ fn restarts_neither_end_nor_repeat_problems() {
 }
 
 #[test]
-fn flapping_check_evicts_no_state_change() {
+fn flapping_health_check_does_not_evict_host_state_events() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 0..=9, &[]);
     let mut now = START;
@@ -173,7 +173,7 @@ fn restart_restores_history_with_downtime_gap() {
     let restored = new_history().restore_from_bytes(start, &history.save(), Duration::ZERO).unwrap();
     assert_eq!((host_history(&restored, start, "a"), restored.query(start, &HistoryQuery::Events).events), before);
     let mut later = new_history().restore_from_bytes(start, &history.save(), STEP_DURATION * 20).unwrap();
-    later.record(start, [host("a", 0.5), host("b", 1.0), host("c", 0.0)].into_iter());
+    later.record_host_samples(start, [host("a", 0.5), host("b", 1.0), host("c", 0.0)].into_iter());
     let recent = &host_history(&later, start, "a").recent.figures[0].mean;
     assert_eq!(recent[99..], [vec![Some(49)], vec![None; 19], vec![Some(49)]].concat()[..21]);
     let events = later.query(start, &HistoryQuery::Events).events;
@@ -235,8 +235,8 @@ fn backfill_continues_until_the_gap_is_covered() {
         };
         let peer = hosts.iter().position(|host| host.id == to).unwrap();
         queried_peers.push(peer);
-        for piece in peers[peer].handle_backfill(now, local_id, &request, &mut 0) {
-            history.handle_backfill(now, to, &piece, &mut 0);
+        for piece in peers[peer].handle_backfill_message(now, local_id, &request, &mut 0) {
+            history.handle_backfill_message(now, to, &piece, &mut 0);
         }
     }
     assert_eq!(queried_peers, [0, 1, 2, 3, 4, 5, 6, 7]);
@@ -251,7 +251,7 @@ fn host_lost_during_downtime_is_marked_dead() {
     let empty = History::new(start, 24, false);
     let mut restored = empty.restore_from_bytes(start, &history.save(), STEP_DURATION * 20).unwrap();
     for step in 0..20 {
-        restored.record(start.after(STEP_DURATION * step), [host("a", 0.5)].into_iter());
+        restored.record_host_samples(start.after(STEP_DURATION * step), [host("a", 0.5)].into_iter());
     }
     let now = start.after(STEP_DURATION * 19);
     assert_eq!(
@@ -278,14 +278,14 @@ fn run_backfill(
     let mut pieces = 0;
     for step in 0..steps {
         let now = start.after(STEP_DURATION * step);
-        responder.record(now, hosts.iter().cloned());
-        requester.record(now, hosts.iter().cloned());
+        responder.record_host_samples(now, hosts.iter().cloned());
+        requester.record_host_samples(now, hosts.iter().cloned());
         let Some((to, request)) = requester.next_backfill_request(now, local_id, || vec![neighbour]) else { continue };
         assert_eq!(to, neighbour);
-        let mut pieces_sent = 0;
-        for piece in responder.handle_backfill(now, local_id, &request, &mut pieces_sent) {
-            assert!(piece.as_bytes().len() <= 950 && pieces_sent <= 8);
-            assert!(requester.handle_backfill(now, neighbour, &piece, &mut 0).is_empty());
+        let mut chunks_sent = 0;
+        for piece in responder.handle_backfill_message(now, local_id, &request, &mut chunks_sent) {
+            assert!(piece.as_bytes().len() <= 950 && chunks_sent <= 8);
+            assert!(requester.handle_backfill_message(now, neighbour, &piece, &mut 0).is_empty());
             pieces += 1;
         }
     }
@@ -364,15 +364,15 @@ fn backfill_waits_for_a_peer_that_has_history() {
     let mut new_histories = [History::new(start, 24, false), History::new(start, 24, false)];
     for step in 0..120 {
         let now = start.after(STEP_DURATION * step);
-        new_histories.iter_mut().for_each(|history| history.record(now, hosts.iter().cloned()));
-        responder.record(now, hosts.iter().cloned());
+        new_histories.iter_mut().for_each(|history| history.record_host_samples(now, hosts.iter().cloned()));
+        responder.record_host_samples(now, hosts.iter().cloned());
         let [requester, new_peer] = &mut new_histories;
         // No peer is available for over a minute.
         let live_peers = || if step < 30 { Vec::new() } else { vec![new_peer_id, old_peer_id] };
         let Some((to, request)) = requester.next_backfill_request(now, host("b", 0.0).id, live_peers) else { continue };
         let peer = if to == old_peer_id { &mut responder } else { &mut *new_peer };
-        for piece in peer.handle_backfill(now, to, &request, &mut 0) {
-            requester.handle_backfill(now, to, &piece, &mut 0);
+        for piece in peer.handle_backfill_message(now, to, &request, &mut 0) {
+            requester.handle_backfill_message(now, to, &piece, &mut 0);
         }
     }
     let periods = new_histories[0].query(start.after(STEP_DURATION * 119), &HistoryQuery::Events).heard_from;
@@ -386,7 +386,7 @@ fn backfill_stops_after_five_silent_peers() {
     let mut queried_peers = Vec::new();
     for step in 0..100 {
         let now = START.after(STEP_DURATION * step);
-        history.record(now, [host("a", 0.5)].into_iter());
+        history.record_host_samples(now, [host("a", 0.5)].into_iter());
         queried_peers
             .extend(history.next_backfill_request(now, ids[7], || ids.clone()).map(|(id, _)| id.as_bytes()[0]));
     }
@@ -407,7 +407,7 @@ fn history_with_malicious_peer() -> (History, Timestamp, NodeId) {
 fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
     let (mut history, now, malicious_peer) = history_with_malicious_peer();
     let mut responder = History::new(START, 24, false);
-    let fake_hosts = |state| {
+    let forged_hosts = |state| {
         (0..200_u32).map(move |id| HostView {
             id: NodeId::derive(id.to_be_bytes().into(), 9, 0),
             name: format!("x{id}").parse().unwrap(),
@@ -415,11 +415,11 @@ fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
             ..host("x", 1.0)
         })
     };
-    record_steps(&mut responder, 0..=120, &fake_hosts(HostState::Fresh).collect::<Vec<_>>());
-    record_steps(&mut responder, 121..=210, &fake_hosts(HostState::Dead).collect::<Vec<_>>());
+    record_steps(&mut responder, 0..=120, &forged_hosts(HostState::Fresh).collect::<Vec<_>>());
+    record_steps(&mut responder, 121..=210, &forged_hosts(HostState::Dead).collect::<Vec<_>>());
     while let Some((_, request)) = history.next_backfill_request(now, host("b", 0.5).id, || vec![malicious_peer]) {
-        for piece in responder.handle_backfill(now, malicious_peer, &request, &mut 0) {
-            history.handle_backfill(now, malicious_peer, &piece, &mut 0);
+        for piece in responder.handle_backfill_message(now, malicious_peer, &request, &mut 0) {
+            history.handle_backfill_message(now, malicious_peer, &piece, &mut 0);
         }
     }
     assert_eq!(history.hosts.len(), 4);
@@ -437,15 +437,15 @@ fn query_lists_newest_series_first_after_address_change() {
 }
 
 #[test]
-fn fake_hosts_do_not_evict_existing_history() {
+fn flood_of_new_hosts_does_not_evict_existing_history() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 0..=130, &[host("a", 0.5)]);
-    let fake_hosts = (0..16_384_u32).map(|number| HostView {
+    let forged_hosts = (0..16_384_u32).map(|number| HostView {
         id: NodeId::derive(number.to_be_bytes().into(), 9, 0),
         name: format!("x{number}").parse().unwrap(),
         ..host("x", 0.5)
     });
-    history.record(START.after(STEP_DURATION * 131), fake_hosts.chain([host("a", 0.5)]));
+    history.record_host_samples(START.after(STEP_DURATION * 131), forged_hosts.chain([host("a", 0.5)]));
     assert_eq!(history.hosts.len(), HOSTS_MAX);
     let now = START.after(STEP_DURATION * 131);
     assert_eq!(history.query(now, &HistoryQuery::Events).without, 16_384 - HOSTS_MAX as u32 + 1);
@@ -468,8 +468,8 @@ proptest! {
     fn malformed_backfill_messages_are_ignored(pieces in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..60), 1..9)) {
         let (mut history, now, malicious_peer) = history_with_malicious_peer();
         for piece in pieces {
-            history.handle_backfill(now, malicious_peer, &BackfillMessage::Told(piece.clone().into()), &mut 0);
-            history.handle_backfill(now, malicious_peer, &BackfillMessage::Asked(piece.into()), &mut 0);
+            history.handle_backfill_message(now, malicious_peer, &BackfillMessage::Told(piece.clone().into()), &mut 0);
+            history.handle_backfill_message(now, malicious_peer, &BackfillMessage::Asked(piece.into()), &mut 0);
         }
         prop_assert!(history.hosts.len() == 2 && history.events.is_empty() && history.backfilled_ranges.is_empty());
     }
@@ -485,19 +485,19 @@ proptest! {
         let before = host_history(&history, now, "a").recent.figures;
         let mut out = crate::model::cbor::Writer::default();
         let first_position = |out: &mut crate::model::cbor::Writer| {
-            out.array(2);
+            out.array_header(2);
             out.id(NodeId::from_bytes([0; 6]));
             out.uint(0_u8);
         };
-        out.array(4);
+        out.array_header(4);
         first_position(&mut out);
         out.bool(true);
         first_position(&mut out);
-        out.array(columns.len() + 1);
+        out.array_header(columns.len() + 1);
         // One valid column proves that the piece gets past the header.
         let valid = (true, 0, 0, 0, 600, vec![9, 9]);
         for (is_known, departure_code, last_sample_age, metric, end_age, cells) in [valid].into_iter().chain(columns) {
-            out.array(7);
+            out.array_header(7);
             out.id(if is_known { malicious_peer } else { NodeId::from_bytes([last_sample_age as u8; 6]) });
             out.text("x");
             for number in [departure_code.into(), last_sample_age, metric.into(), end_age] {
@@ -505,7 +505,7 @@ proptest! {
             }
             out.bytes(&cells);
         }
-        history.handle_backfill(now, malicious_peer, &BackfillMessage::Told(out.into_bytes().into()), &mut 0);
+        history.handle_backfill_message(now, malicious_peer, &BackfillMessage::Told(out.into_bytes().into()), &mut 0);
         prop_assert!(history.backfilled_ranges.len() == 1 && history.hosts.len() <= 4);
         for (old_peer_id, new) in before.iter().zip(host_history(&history, now, "a").recent.figures) {
             prop_assert!(old_peer_id.mean.iter().flatten().eq(new.mean.iter().flatten()));
@@ -516,12 +516,12 @@ proptest! {
     fn downsampled_means_match_samples_within_tolerance(loads in proptest::collection::vec(0.0_f64..8.0, 300..400)) {
         let mut history = History::new(START, 24, false);
         for (step, load) in loads.iter().enumerate() {
-            history.record(START.after(STEP_DURATION * step as u32), [host("a", *load)].into_iter());
+            history.record_host_samples(START.after(STEP_DURATION * step as u32), [host("a", *load)].into_iter());
         }
         let now = START.after(STEP_DURATION * (loads.len() as u32 - 1));
         let day = &host_history(&history, now, "a").day.figures[0].mean;
         for (cell, recorded) in day.iter().enumerate() {
-            let samples = &loads[cell * STEPS_PER_CELL..loads.len().min((cell + 1) * STEPS_PER_CELL)];
+            let samples = &loads[cell * STEPS_PER_AGGREGATE..loads.len().min((cell + 1) * STEPS_PER_AGGREGATE)];
             let mean = 100.0 * samples.iter().sum::<f64>() / samples.len() as f64;
             let recorded = f64::from(recorded.unwrap());
             prop_assert!((recorded - mean).abs() <= 0.034 * mean + 1.5, "{recorded} {mean}");
@@ -544,22 +544,22 @@ fn downsampled_means_stay_accurate_after_buffer_wraps() {
     // Jobs start and end at a different rate on each host.
     let load = |index: usize, step: u32| f64::from((step / (37 + 11 * index as u32)) % 7) * 0.4;
     let mut history = History::new(START, 24, false);
-    let last = DAY + 5 * STEPS_PER_CELL as u32 - 1;
+    let last = DAY + 5 * STEPS_PER_AGGREGATE as u32 - 1;
     for step in 0..=last {
         let samples = views.iter().enumerate().map(|(index, view)| HostView {
             load1_hundredths: Some((load(index, step) * 100.0).round() as u32),
             ..view.clone()
         });
-        history.record(START.after(STEP_DURATION * step), samples);
+        history.record_host_samples(START.after(STEP_DURATION * step), samples);
     }
     for (index, view) in views.iter().enumerate() {
         let text = view.name.as_str();
         let day = &host_history(&history, START.after(STEP_DURATION * last), text).day.figures[0].mean;
         assert_eq!(day.len(), 288);
         for (cell, recorded) in day.iter().rev().enumerate() {
-            let end = last + 1 - cell as u32 * STEPS_PER_CELL as u32;
-            let mean = 100.0 * (end - STEPS_PER_CELL as u32..end).map(|step| load(index, step)).sum::<f64>()
-                / STEPS_PER_CELL as f64;
+            let end = last + 1 - cell as u32 * STEPS_PER_AGGREGATE as u32;
+            let mean = 100.0 * (end - STEPS_PER_AGGREGATE as u32..end).map(|step| load(index, step)).sum::<f64>()
+                / STEPS_PER_AGGREGATE as f64;
             let recorded = f64::from(recorded.unwrap());
             assert!((recorded - mean).abs() <= 0.034 * mean + 1.5, "{text}, cell {cell}: {recorded}, expected {mean}");
         }

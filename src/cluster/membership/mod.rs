@@ -66,7 +66,7 @@ pub enum ReceiveOutcome {
 pub enum IoAction {
     /// Send datagrams.
     Transmission(Transmission),
-    /// Sample this host's metrics and respond with [`Membership::publish`].
+    /// Sample this host's metrics and respond with [`Membership::publish_metrics`].
     Measure,
     /// Generate a session from system entropy and respond with [`Membership::start_session`].
     GenerateSession,
@@ -198,21 +198,21 @@ impl Membership {
     }
 
     /// Handles a datagram from `from` to a local address, which was queued in the socket for `lag`.
-    pub fn receive(
+    pub fn receive_datagram(
         &mut self,
         now: Timestamp,
         from: SocketAddr,
         to: Option<IpAddr>,
-        lag: Duration,
+        socket_queue_delay: Duration,
         bytes: &[u8],
     ) -> ReceiveOutcome {
-        if lag > RECEIVE_QUEUE_DELAY_MAX {
+        if socket_queue_delay > RECEIVE_QUEUE_DELAY_MAX {
             return ReceiveOutcome::Rejected(self.session.reject_delayed_datagram(from));
         }
-        let opened = self.session.open(now, from, bytes);
-        let (is_exhausted, notices) = (self.session.is_exhausted(), self.session.take_replay_notices());
+        let decrypted = self.session.decrypt_incoming(now, from, bytes);
+        let (is_exhausted, notices) = (self.session.is_counter_exhausted(), self.session.take_replay_notices());
         if self.is_messaging_disabled {
-            return match opened {
+            return match decrypted {
                 Ok(DecryptedDatagram::Message { .. } | DecryptedDatagram::Welcome { .. }) => ReceiveOutcome::Accepted,
                 Ok(DecryptedDatagram::Hello { .. }) => ReceiveOutcome::Hello,
                 Err(reason) => ReceiveOutcome::Rejected(reason),
@@ -220,16 +220,20 @@ impl Membership {
         }
         let notice = |(to, notice)| transmit(TransmitSource::NextPort, to, vec![notice], TransmitContent::Notice);
         self.queue.extend(notices.into_iter().map(notice));
-        let receipt = match opened {
+        let outcome = match decrypted {
             Ok(DecryptedDatagram::Message { sender, message }) => {
-                self.handle_request(now, to, sender.member, &message);
-                self.handle_input_at_local_address(now, to, NodeInput::Received { sender, queue_delay: lag, message });
+                self.handle_non_gossip_request(now, to, sender.member, &message);
+                self.handle_input_at_local_address(
+                    now,
+                    to,
+                    NodeInput::Received { sender, queue_delay: socket_queue_delay, message },
+                );
                 ReceiveOutcome::Accepted
             }
             Ok(DecryptedDatagram::Welcome { address, session, verified }) => {
                 self.handle_input_at_local_address(now, to, NodeInput::WelcomeReceived { address, session });
                 for id in verified {
-                    let ready = self.unsent.take(now, id).into_iter();
+                    let ready = self.unsent.take_messages_for(now, id).into_iter();
                     let send = |message| NodeOutput::Send { to: Destination::Member(id), message };
                     self.queue.extend(
                         ready.map(|(local_address, message)| QueuedAction::Output(local_address, send(message))),
@@ -242,7 +246,8 @@ impl Membership {
                 ReceiveOutcome::Hello
             }
             Err(reason) => {
-                if reason == RejectReason::DoesNotOpen && self.session.should_send_hello_to_stray(now, from, bytes) {
+                if reason == RejectReason::DoesNotOpen && self.session.should_send_hello_to_stale_peer(now, from, bytes)
+                {
                     self.handle_input(now, NodeInput::StrayDatagram { source: from });
                 }
                 ReceiveOutcome::Rejected(reason)
@@ -251,7 +256,7 @@ impl Membership {
         if is_exhausted {
             self.queue.push_back(QueuedAction::SessionExhausted);
         }
-        receipt
+        outcome
     }
 
     /// Handles any other input.
@@ -259,11 +264,11 @@ impl Membership {
         self.handle_input_at_local_address(now, None, input);
     }
 
-    /// The response to [`Action::Measure`]: this host's metrics. Labels and version come from its identity.
-    pub fn publish(&mut self, now: Timestamp, sample: &HostFacts) {
+    /// The response to [`IoAction::Measure`]: this host's metrics. Labels and version come from its identity.
+    pub fn publish_metrics(&mut self, now: Timestamp, sample: &HostFacts) {
         let (HostFacts { labels, software, .. }, _) = HostFacts::decode(None, self.node.configured_metadata());
         let mut facts = HostFacts { labels, software, ..sample.clone() };
-        if self.node.reports_isolation() {
+        if self.node.advertises_isolation() {
             facts::mark_isolated(&mut facts);
         }
         let ledger = &self.reservations.ledger;
@@ -272,21 +277,23 @@ impl Membership {
             since,
             user: user.map(str::to_owned),
         });
-        self.gpus.publish(now, &mut facts, &reserved.collect::<Vec<_>>(), ledger.waiting_count());
+        self.gpus.add_reservations_to_facts(now, &mut facts, &reserved.collect::<Vec<_>>(), ledger.waiting_count());
         let published = self.node.last_sample().map(|last_sample| {
             // Compare with the published values, not the last sample, so that gradual changes are noticed.
             let (published, _) = HostFacts::decode(
                 Some(&last_sample.quick),
                 self.node.advertised_metadata().unwrap_or(&last_sample.slow),
             );
-            HostFacts { refuses_work: last_sample.not_offered, ..published }
+            HostFacts { refuses_new_jobs: last_sample.not_offered, ..published }
         });
         self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published.unwrap_or_default())));
     }
 
-    /// Records a sample from the GPU sensor. Unlike [`Membership::publish`], it must not be given a cached one.
-    pub fn observe_gpus(&mut self, now: Timestamp, sample: &HostFacts) {
-        self.update_reservations(now, |endpoint| endpoint.ledger.record_gpu_sample(now, Gpus::slot_masks(sample)));
+    /// Records a sample from the GPU sensor. Unlike [`Membership::publish_metrics`], it must not be given a cached one.
+    pub fn handle_gpu_sample(&mut self, now: Timestamp, sample: &HostFacts) {
+        self.update_reservations(now, |endpoint| {
+            endpoint.ledger.record_gpu_sample(now, Gpus::all_and_free_gpu_masks(sample))
+        });
     }
 
     /// Sends a claim to `host` and returns the answer, if one has arrived.
@@ -316,7 +323,7 @@ impl Membership {
     }
 
     /// Handles the requests that are not part of gossip.
-    fn handle_request(
+    fn handle_non_gossip_request(
         &mut self,
         now: Timestamp,
         local_address: Option<IpAddr>,
@@ -346,10 +353,10 @@ impl Membership {
     /// The client view of all hosts, including this one, sorted by id.
     #[must_use]
     pub fn hosts(&self, now: Timestamp) -> Vec<HostView> {
-        self.node.rows(now, &[]).iter().map(|row| facts::host_view_from_row(row, now)).collect()
+        self.node.host_table_rows(now, &[]).iter().map(|row| facts::host_view_from_row(row, now)).collect()
     }
 
-    /// The response to [`Action::GenerateSession`].
+    /// The response to [`IoAction::GenerateSession`].
     pub fn start_session(&mut self, now: Timestamp, keys: SessionKeys) {
         self.session.start_session(now, keys.clone());
         self.node.members().into_iter().for_each(|member| self.add_member(now, member));
@@ -363,7 +370,7 @@ impl Membership {
         self.session.set_keyring(keyring);
         self.handle_input(
             now,
-            NodeInput::Reload { allowed_networks: allowlist, metadata_facts: metadata_body, key_ids },
+            NodeInput::Reload { allowed_networks: allowlist, encoded_metadata: metadata_body, key_ids },
         );
     }
 
@@ -388,8 +395,8 @@ impl Membership {
     }
 
     /// Advances the counter to `counter` if that is higher, for tests of session exhaustion.
-    pub fn skip_to_counter(&mut self, counter: u32) {
-        self.session.skip_to_counter(counter);
+    pub fn advance_datagram_counter(&mut self, counter: u32) {
+        self.session.advance_datagram_counter(counter);
     }
 
     /// Sends `message` outside the gossip protocol's own rules.
@@ -421,8 +428,8 @@ impl Membership {
                     NodeOutput::Send { .. } | NodeOutput::Hello { .. } if self.is_messaging_disabled => {}
                     NodeOutput::Send { to, message } => {
                         let message = rewrite(self.node.id(), message);
-                        if let Some(sealed) = self.seal(now, local_address, &to, message) {
-                            return Some(IoAction::Transmission(sealed));
+                        if let Some(encrypted) = self.encrypt_message(now, local_address, &to, message) {
+                            return Some(IoAction::Transmission(encrypted));
                         }
                     }
                     NodeOutput::Hello { to } => {
@@ -442,33 +449,34 @@ impl Membership {
     fn handle_input_at_local_address(&mut self, now: Timestamp, local_address: Option<IpAddr>, input: NodeInput) {
         self.is_leaving |= matches!(input, NodeInput::Leave);
         for id in self.unsent.take_hosts_needing_hello(now) {
-            self.queue
-                .extend(self.session.hello_to_member(now, id).map(hello_transmission).map(QueuedAction::Transmission));
+            self.queue.extend(
+                self.session.build_hellos_for_member(now, id).map(hello_transmission).map(QueuedAction::Transmission),
+            );
         }
         self.node.step(now, input, &mut self.outputs);
         self.queue.extend(self.outputs.drain(..).map(|output| QueuedAction::Output(local_address, output)));
     }
 
-    fn seal(
+    fn encrypt_message(
         &mut self,
         now: Timestamp,
         local_address: Option<IpAddr>,
         to: &Destination,
         message: Message,
     ) -> Option<Transmission> {
-        let sealed = self.session.seal(now, to, &message)?;
+        let encrypted = self.session.seal(now, to, &message)?;
         if let Destination::Member(id) = to
             && !self.is_leaving
-            && !self.session.may_send_to_member(*id, &sealed)
+            && !self.session.may_send_to_member(*id, &encrypted)
         {
             let is_due = self.unsent.push(now, *id, local_address, message);
-            return if is_due { self.session.hello_to_member(now, *id).map(hello_transmission) } else { None };
+            return if is_due { self.session.build_hellos_for_member(now, *id).map(hello_transmission) } else { None };
         }
         let source = if message.is_reply() { TransmitSource::Reply(local_address) } else { TransmitSource::NextPort };
         Some(Transmission {
             source,
-            to: sealed.to,
-            datagrams: sealed.datagrams,
+            to: encrypted.to,
+            datagrams: encrypted.datagrams,
             content: TransmitContent::Message(message),
         })
     }
@@ -489,11 +497,11 @@ impl Membership {
     }
 }
 
-fn hello_transmission(sealed: EncryptedDatagrams) -> Transmission {
+fn hello_transmission(encrypted: EncryptedDatagrams) -> Transmission {
     Transmission {
         source: TransmitSource::NextPort,
-        to: sealed.to,
-        datagrams: sealed.datagrams,
+        to: encrypted.to,
+        datagrams: encrypted.datagrams,
         content: TransmitContent::Hello,
     }
 }

@@ -38,12 +38,12 @@ impl HostPair {
                 name: format!("host-{host}").parse().unwrap(),
                 endpoint: Endpoint { address: ipv4_address(host), port: PORT, salt: 0 },
                 extra_addresses: vec![ipv6_address(host)],
-                metadata_facts: Body::default(),
+                encoded_metadata: Body::default(),
                 key_ids: keyring.key_ids(),
             };
             let settings = Settings {
                 interval: Duration::from_secs(5),
-                collector: false,
+                is_monitor_only: false,
                 allowed_networks: NetworkList::default(),
                 hosts_max: HOSTS_MAX,
                 disabled_mechanism: None,
@@ -85,7 +85,7 @@ impl HostPair {
                 let from = if transmit.to.is_ipv4() { ipv4_address(*host) } else { ipv6_address(*host) };
                 for bytes in &transmit.datagrams {
                     let to = Some(transmit.to.ip());
-                    self.hosts[1 - host].receive(self.now, (from, port).into(), to, Duration::ZERO, bytes);
+                    self.hosts[1 - host].receive_datagram(self.now, (from, port).into(), to, Duration::ZERO, bytes);
                 }
             }
         }
@@ -99,7 +99,7 @@ impl HostPair {
                     self.samples.extend((host == 0).then_some(self.now));
                     let load = Load { load1_hundredths: Some(25), memory_available_mib: Some(1_000) };
                     let facts = HostFacts { load, cores: Some(4), ..HostFacts::default() };
-                    self.hosts[host].publish(self.now, &facts);
+                    self.hosts[host].publish_metrics(self.now, &facts);
                 }
                 IoAction::GenerateSession => {
                     self.key_seed += 1;
@@ -113,8 +113,8 @@ impl HostPair {
     /// An encrypted ping from the first host to the second.
     fn ping(&mut self) -> Vec<u8> {
         let to = Destination::Member(self.hosts[1].node().id());
-        let sealed = self.hosts[0].session.seal(self.now, &to, &Message::Ping { token: 7 });
-        sealed.unwrap().datagrams.remove(0)
+        let encrypted = self.hosts[0].session.seal(self.now, &to, &Message::Ping { token: 7 });
+        encrypted.unwrap().datagrams.remove(0)
     }
 }
 
@@ -136,19 +136,25 @@ fn replies_are_sent_from_the_address_that_was_contacted() {
         }
     }
     let ping = pair.ping();
-    pair.hosts[1].receive(pair.now, (ipv6_address(0), PORT + 1).into(), Some(ipv6_address(1)), Duration::ZERO, &ping);
+    pair.hosts[1].receive_datagram(
+        pair.now,
+        (ipv6_address(0), PORT + 1).into(),
+        Some(ipv6_address(1)),
+        Duration::ZERO,
+        &ping,
+    );
     pair.run_actions(1);
     let pong = pair.sent.iter().find(|(_, sent)| sent.content == TransmitContent::Message(Message::Pong { token: 7 }));
     assert_eq!(pong.unwrap().1.source, TransmitSource::Reply(Some(ipv6_address(1))));
 }
 
 #[test]
-fn host_without_address_decrypts_but_sends_nothing() {
+fn host_with_messaging_disabled_receives_but_never_sends() {
     let mut pair = HostPair::converged();
     let (ping, from) = (pair.ping(), (ipv4_address(0), PORT + 1).into());
     pair.hosts[1].set_messaging_disabled(true);
-    pair.hosts[1].handle_input(pair.now, NodeInput::ClockJumped { wall_seconds: 1_800_000_000 });
-    assert_eq!(pair.hosts[1].receive(pair.now, from, None, Duration::ZERO, &ping), ReceiveOutcome::Accepted);
+    pair.hosts[1].handle_input(pair.now, NodeInput::ClockJumped { unix_seconds: 1_800_000_000 });
+    assert_eq!(pair.hosts[1].receive_datagram(pair.now, from, None, Duration::ZERO, &ping), ReceiveOutcome::Accepted);
     pair.sent.clear();
     pair.run(Duration::from_secs(20));
     assert!(pair.sent.iter().all(|(host, _)| *host == 0), "{:?}", pair.sent);
@@ -162,7 +168,7 @@ fn host_without_address_decrypts_but_sends_nothing() {
 fn datagram_queued_over_one_second_is_rejected() {
     let mut pair = HostPair::converged();
     let (ping, from) = (pair.ping(), (ipv4_address(0), PORT + 1).into());
-    let mut receive = |lag| pair.hosts[1].receive(pair.now, from, None, lag, &ping);
+    let mut receive = |lag| pair.hosts[1].receive_datagram(pair.now, from, None, lag, &ping);
     assert_eq!(receive(Duration::from_millis(1_001)), ReceiveOutcome::Rejected(RejectReason::Late));
     assert_eq!(receive(Duration::from_secs(1)), ReceiveOutcome::Accepted);
     assert_eq!(receive(Duration::ZERO), ReceiveOutcome::Rejected(RejectReason::Replay));
@@ -182,10 +188,10 @@ fn unresponsive_address_family_is_avoided() {
 }
 
 #[test]
-fn counter_exhaustion_renews_session_and_keeps_peers() {
+fn exhausted_nonce_counter_renews_session_and_keeps_peers() {
     let mut pair = HostPair::converged();
     let before = pair.hosts[0].session().id();
-    pair.hosts[0].skip_to_counter(u32::MAX - 1_000);
+    pair.hosts[0].advance_datagram_counter(u32::MAX - 1_000);
     pair.run(Duration::from_secs(20));
     assert_ne!(pair.hosts[0].session().id(), before);
     let available_count = |host: &Membership| host.hosts(pair.now).iter().filter(|row| row.is_available()).count();

@@ -20,7 +20,7 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnsentMessages {
     hosts: BTreeMap<NodeId, HostQueue>,
-    size: usize,
+    queued_bytes: usize,
     /// The earliest time at which a hello is due.
     due: Option<Timestamp>,
 }
@@ -42,11 +42,11 @@ struct QueuedMessage {
 impl UnsentMessages {
     /// Queues a message. Returns whether to send `id` a hello now.
     pub fn push(&mut self, now: Timestamp, id: NodeId, local_address: Option<IpAddr>, message: Message) -> bool {
-        let size = message.memory_usage();
-        if self.size + size > QUEUE_BYTES_MAX {
+        let queued_bytes = message.memory_usage();
+        if self.queued_bytes + queued_bytes > QUEUE_BYTES_MAX {
             return false;
         }
-        self.size += size;
+        self.queued_bytes += queued_bytes;
         let is_first = !self.hosts.contains_key(&id);
         let next_hello_time = now.after(HELLO_RETRY_INTERVAL);
         self.due = Some(self.due.map_or(next_hello_time, |due| due.min(next_hello_time)));
@@ -65,25 +65,25 @@ impl UnsentMessages {
         if self.due.is_none_or(|due| due > now) {
             return due;
         }
-        let mut size = 0;
+        let mut queued_bytes = 0;
         self.hosts.retain(|id, host| {
             host.messages.retain(|queued| now.since(queued.queued_at) < MESSAGE_WAIT_MAX);
-            size += host.messages.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
+            queued_bytes += host.messages.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
             if host.next_hello_time <= now && !host.messages.is_empty() {
                 host.next_hello_time = now.after(HELLO_RETRY_INTERVAL);
                 due.push(*id);
             }
             !host.messages.is_empty()
         });
-        self.size = size;
+        self.queued_bytes = queued_bytes;
         self.due = self.hosts.values().map(|host| host.next_hello_time).min();
         due
     }
 
     /// Returns the messages for `id`, which has now responded, with their ages updated.
-    pub fn take(&mut self, now: Timestamp, id: NodeId) -> Vec<(Option<IpAddr>, Message)> {
+    pub fn take_messages_for(&mut self, now: Timestamp, id: NodeId) -> Vec<(Option<IpAddr>, Message)> {
         let queued = self.hosts.remove(&id).map(|host| host.messages).unwrap_or_default();
-        self.size -= queued.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
+        self.queued_bytes -= queued.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
         queued
             .into_iter()
             .map(|queued| (queued.local_address, queued.message.with_added_age(now, queued.queued_at)))
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn hello_repeats_until_queued_messages_expire() {
+    fn handshake_is_retried_until_queued_messages_expire() {
         let mut unsent = UnsentMessages::default();
         let id = NodeId::from_bytes([1; 6]);
         assert!(unsent.push(at_millis(0), id, None, PING));
@@ -113,7 +113,7 @@ mod tests {
             .collect();
         assert_eq!(hello_times, [150, 300, 450, 600, 750, 900]);
         assert_eq!(
-            (unsent.due(), unsent.size, unsent.take(at_millis(2_000), id).len()),
+            (unsent.due(), unsent.queued_bytes, unsent.take_messages_for(at_millis(2_000), id).len()),
             (None, 0, 0),
             "expired messages are dropped"
         );
@@ -124,12 +124,12 @@ mod tests {
         let mut unsent = UnsentMessages::default();
         let [first_id, second_id] = [1, 2].map(|id| NodeId::from_bytes([id; 6]));
         unsent.push(at_millis(0), second_id, None, PING);
-        while unsent.size + PING.memory_usage() <= QUEUE_BYTES_MAX {
+        while unsent.queued_bytes + PING.memory_usage() <= QUEUE_BYTES_MAX {
             unsent.push(at_millis(0), first_id, None, PING);
         }
         assert!(!unsent.push(at_millis(0), NodeId::from_bytes([3; 6]), None, PING), "there is no room");
-        assert_eq!(unsent.take(at_millis(1), second_id), [(None, PING)]);
-        assert!(unsent.take(at_millis(1), first_id).len() > 1_000);
-        assert_eq!(unsent.size, 0);
+        assert_eq!(unsent.take_messages_for(at_millis(1), second_id), [(None, PING)]);
+        assert!(unsent.take_messages_for(at_millis(1), first_id).len() > 1_000);
+        assert_eq!(unsent.queued_bytes, 0);
     }
 }

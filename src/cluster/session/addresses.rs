@@ -24,7 +24,7 @@ const REPLY_ALLOWANCE_MAX: ReplyAllowance = ReplyAllowance { datagrams: 128, byt
 
 /// The credit of an address that answered our hello: enough for our metadata, our digest and one request. The welcome
 /// proves that the peer receives traffic there and wants it.
-const ALLOWANCE_AFTER_WELCOME: ReplyAllowance = ReplyAllowance { datagrams: 4, bytes: 2 * DATAGRAM_MAX };
+const REPLY_ALLOWANCE_AFTER_HANDSHAKE: ReplyAllowance = ReplyAllowance { datagrams: 4, bytes: 2 * DATAGRAM_MAX };
 
 /// The addresses from which a non-member's datagram was decrypted.
 #[derive(Clone, Debug)]
@@ -75,11 +75,11 @@ impl AddressLimits {
     }
 
     /// Records that the address answered our hello.
-    pub fn record_welcome(&mut self, now: Timestamp, address: IpAddr, key_id: u8) {
+    pub fn record_hello_reply(&mut self, now: Timestamp, address: IpAddr, key_id: u8) {
         let state = self.state_mut(now, address);
         state.reply_allowance = ReplyAllowance {
-            datagrams: state.reply_allowance.datagrams.max(ALLOWANCE_AFTER_WELCOME.datagrams),
-            bytes: state.reply_allowance.bytes.max(ALLOWANCE_AFTER_WELCOME.bytes),
+            datagrams: state.reply_allowance.datagrams.max(REPLY_ALLOWANCE_AFTER_HANDSHAKE.datagrams),
+            bytes: state.reply_allowance.bytes.max(REPLY_ALLOWANCE_AFTER_HANDSHAKE.bytes),
         };
         state.key_id = key_id;
     }

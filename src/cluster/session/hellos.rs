@@ -14,7 +14,7 @@ pub(super) type HelloTag = [u8; 8];
 
 /// A welcome is accepted for this long after its hello, which allows for a slow network and a busy host but not for a
 /// delayed replay.
-const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
+const HELLO_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum outstanding hellos: one with each of four keys to a thousand seeds.
 pub(super) const OUTSTANDING_HELLOS_MAX: usize = 4_096;
@@ -44,7 +44,8 @@ impl HelloTracker {
     /// Records a sent hello with `counter`.
     pub fn record_sent(&mut self, now: Timestamp, counter: u32, destination: SocketAddr, challenge: Challenge) {
         while let Some(oldest) = self.outstanding.first_entry()
-            && (now.since(oldest.get().sent_at) > WELCOME_TIMEOUT || self.outstanding.len() >= OUTSTANDING_HELLOS_MAX)
+            && (now.since(oldest.get().sent_at) > HELLO_REPLY_TIMEOUT
+                || self.outstanding.len() >= OUTSTANDING_HELLOS_MAX)
         {
             self.outstanding.pop_first();
         }
@@ -56,7 +57,7 @@ impl HelloTracker {
         let hello = self.outstanding.get(&counter)?;
         let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
         let is_expected =
-            canonical(hello.destination) == canonical(from) && now.since(hello.sent_at) <= WELCOME_TIMEOUT;
+            canonical(hello.destination) == canonical(from) && now.since(hello.sent_at) <= HELLO_REPLY_TIMEOUT;
         is_expected.then_some(hello.challenge)
     }
 

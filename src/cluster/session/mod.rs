@@ -1,6 +1,6 @@
 //! The secure transport: keys, authenticated encryption, replay protection and rate limits. This module does no I/O.
 //!
-//! [`Session::open`] decrypts a datagram or counts the reason for rejecting it. [`Session::seal`] encrypts a message.
+//! [`Session::decrypt_incoming`] decrypts a datagram or counts the reason for rejecting it. [`Session::seal`] encrypts a message.
 //! docs/internals/cryptography.md explains each field and check.
 //!
 //! # Invariants
@@ -46,7 +46,7 @@ use pairs::{KEY_AGREEMENT_RATE, PairwiseKeyState, challenge_response};
 use rejects::RejectCounters;
 use seal::{DatagramEncryptor, DatagramKind, Header, UNKNOWN_RECEIVER};
 use senders::SenderTable;
-use strays::StraySenders;
+use strays::StaleSessionSenders;
 
 pub use crate::wire::limits::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
 pub use keyring::{KEYS_MAX, KeyError, Keyring, new_key_file};
@@ -75,7 +75,7 @@ pub enum DecryptedDatagram {
         /// The encrypted welcome.
         reply: Vec<u8>,
     },
-    /// A hello of ours was answered: [`crate::cluster::gossip::Input::WelcomeReceived`].
+    /// A hello of ours was answered: [`crate::cluster::gossip::NodeInput::WelcomeReceived`].
     Welcome {
         /// The address to which the hello was sent.
         address: SocketAddr,
@@ -102,7 +102,7 @@ const REPLAY_NOTICES_MAX: usize = 16;
 #[derive(Clone, Debug)]
 pub struct Session {
     keys: SessionKeys,
-    sealer: DatagramEncryptor,
+    encryptor: DatagramEncryptor,
     keyring: Keyring,
     allowlist: NetworkList,
     max_datagram: usize,
@@ -115,7 +115,7 @@ pub struct Session {
     peer_keys: LruMap<SessionId, PairwiseKeyState>,
     /// Separate limits for members and others, so that a flood of new keys cannot block key agreement with members.
     key_agreement_rate_limits: [TokenBucket; 2],
-    stray_senders: StraySenders,
+    stale_session_senders: StaleSessionSenders,
     reject_counts: RejectCounters,
     replay_notices: Vec<(SocketAddr, Vec<u8>)>,
     /// Another host is using this host's session, with a higher counter.
@@ -135,7 +135,7 @@ impl Session {
     ) -> Self {
         let keys = keys.into();
         Self {
-            sealer: DatagramEncryptor::new(network, keys.session()),
+            encryptor: DatagramEncryptor::new(network, keys.session()),
             keys,
             keyring,
             allowlist,
@@ -146,7 +146,7 @@ impl Session {
             verified_sessions: LruMap::new(addresses::TRACKED_ADDRESSES_MAX),
             peer_keys: LruMap::new(addresses::TRACKED_ADDRESSES_MAX),
             key_agreement_rate_limits: [TokenBucket::with_rate(now, KEY_AGREEMENT_RATE); 2],
-            stray_senders: StraySenders::new(),
+            stale_session_senders: StaleSessionSenders::new(),
             reject_counts: RejectCounters::default(),
             replay_notices: Vec::new(),
             is_session_used_by_other_host: false,
@@ -154,12 +154,17 @@ impl Session {
     }
 
     /// Checks and decrypts one datagram, in the order given in docs/security.md. Rejections are counted.
-    pub fn open(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> Result<DecryptedDatagram, RejectReason> {
-        let opened = self.validate_and_decrypt(now, from, bytes);
-        if let Err(reason) = opened {
+    pub fn decrypt_incoming(
+        &mut self,
+        now: Timestamp,
+        from: SocketAddr,
+        bytes: &[u8],
+    ) -> Result<DecryptedDatagram, RejectReason> {
+        let decrypted = self.validate_and_decrypt(now, from, bytes);
+        if let Err(reason) = decrypted {
             self.reject_counts.record(reason, from.ip());
         }
-        opened
+        decrypted
     }
 
     /// Counts a datagram from `from` that was queued too long to be processed.
@@ -169,11 +174,11 @@ impl Session {
     }
 
     /// Whether the undecryptable `bytes` were encrypted for another session, and a hello to `from` would not amplify
-    /// traffic. If so, the caller delivers [`crate::cluster::gossip::Input::StrayDatagram`].
-    pub fn should_send_hello_to_stray(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> bool {
+    /// traffic. If so, the caller delivers [`crate::cluster::gossip::NodeInput::StrayDatagram`].
+    pub fn should_send_hello_to_stale_peer(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> bool {
         let is_data = Header::read(bytes).is_ok_and(|header| header.kind == DatagramKind::Data);
         let hellos_len = (SEAL_OVERHEAD + HELLO_LEN) * self.keyring.keys().len();
-        is_data && self.stray_senders.allow_reply(now, from.ip(), bytes.len(), hellos_len)
+        is_data && self.stale_session_senders.allow_reply(now, from.ip(), bytes.len(), hellos_len)
     }
 
     /// The notices queued since the last call, ready to send, with their destinations. Each tells a peer that one of
@@ -202,7 +207,7 @@ impl Session {
         };
         let secret = self.shared_secret_with(now, session).ok()?;
         let cipher = self.cipher(self.keyring.preferred_key(&key_ids), secret, session);
-        let seal = |text: &Vec<u8>| self.sealer.seal(&cipher, DatagramKind::Data, session.get(), text);
+        let seal = |text: &Vec<u8>| self.encryptor.encrypt_datagram(&cipher, DatagramKind::Data, session.get(), text);
         let datagrams: Vec<Vec<u8>> = plaintexts.iter().map_while(seal).collect();
         (!datagrams.is_empty()).then_some(EncryptedDatagrams { to, datagrams })
     }
@@ -219,17 +224,17 @@ impl Session {
     /// Whether data for member `id` may be sent to its advertised address: either that address answered our hello in
     /// the member's session, or the data does not exceed what came from there. Otherwise a key holder could direct the
     /// whole network's traffic at any address.
-    pub fn may_send_to_member(&mut self, id: NodeId, sealed: &EncryptedDatagrams) -> bool {
+    pub fn may_send_to_member(&mut self, id: NodeId, encrypted: &EncryptedDatagrams) -> bool {
         let is_verified = self.senders.member(id).is_some_and(|peer| peer.is_verified);
         is_verified
-            || sealed
+            || encrypted
                 .datagrams
                 .iter()
-                .all(|datagram| self.addresses.try_consume_allowance(sealed.to.ip(), datagram.len()))
+                .all(|datagram| self.addresses.try_consume_allowance(encrypted.to.ip(), datagram.len()))
     }
 
     /// A hello for member `id` with a key that it holds, if the rate limit allows one.
-    pub fn hello_to_member(&mut self, now: Timestamp, id: NodeId) -> Option<EncryptedDatagrams> {
+    pub fn build_hellos_for_member(&mut self, now: Timestamp, id: NodeId) -> Option<EncryptedDatagrams> {
         if !self.senders.allow_hello(now, id) {
             return None;
         }
@@ -242,7 +247,7 @@ impl Session {
     pub fn add_member(&mut self, now: Timestamp, member: Member) {
         let is_verified = self.verified_sessions.get(member.address) == Some(&member.session);
         // Datagrams of its previous session may be in flight, or that session may turn out to be the real one.
-        if let Some((session, pair)) = self.senders.previous_pair_key(&member) {
+        if let Some((session, pair)) = self.senders.previous_pairwise_key(&member) {
             self.peer_keys.insert(session, pair);
         }
         self.senders.add_member(now, &member, is_verified);
@@ -260,7 +265,7 @@ impl Session {
     /// message makes them request its metadata.
     pub fn start_session(&mut self, _now: Timestamp, keys: impl Into<SessionKeys>) {
         self.keys = keys.into();
-        self.sealer.start_session(self.keys.session());
+        self.encryptor.start_session(self.keys.session());
         self.is_session_used_by_other_host = false;
         self.verified_sessions.clear();
         self.peer_keys.clear();
@@ -284,14 +289,14 @@ impl Session {
     /// The current session.
     #[must_use]
     pub fn id(&self) -> SessionId {
-        self.sealer.session()
+        self.encryptor.session()
     }
 
     /// Whether the counter or a table is exhausted, or another host has used up the counter at peers. If so, the caller
-    /// delivers [`crate::cluster::gossip::Input::SessionExhausted`].
+    /// delivers [`crate::cluster::gossip::NodeInput::SessionExhausted`].
     #[must_use]
-    pub fn is_exhausted(&self) -> bool {
-        self.sealer.counter().is_none_or(|counter| counter > COUNTER_EXHAUSTION_THRESHOLD)
+    pub fn is_counter_exhausted(&self) -> bool {
+        self.encryptor.counter().is_none_or(|counter| counter > COUNTER_EXHAUSTION_THRESHOLD)
             || self.is_session_used_by_other_host
             || self.senders.is_session_table_full()
     }
@@ -319,8 +324,8 @@ impl Session {
     }
 
     /// Advances the counter to `counter` if that is higher, for tests of session exhaustion.
-    pub fn skip_to_counter(&mut self, counter: u32) {
-        self.sealer.skip_to_counter(counter);
+    pub fn advance_datagram_counter(&mut self, counter: u32) {
+        self.encryptor.advance_datagram_counter(counter);
     }
 
     fn validate_and_decrypt(
@@ -341,7 +346,7 @@ impl Session {
         }
         match header.kind {
             DatagramKind::Hello => self.decrypt_hello(now, from, &header, bytes),
-            DatagramKind::Welcome => self.decrypt_welcome(now, from, &header, bytes),
+            DatagramKind::Welcome => self.decrypt_hello_reply(now, from, &header, bytes),
             DatagramKind::Data => self.decrypt_data(now, from, &header, bytes),
         }
     }
@@ -367,11 +372,11 @@ impl Session {
         let answer = challenge_response(secret, challenge);
         let welcome =
             [&header.counter.to_be_bytes()[..], &answer, &self.keys.public_key().unwrap_or_default()].concat();
-        let reply = self.sealer.seal(&cipher, DatagramKind::Welcome, header.session.get(), &welcome);
+        let reply = self.encryptor.encrypt_datagram(&cipher, DatagramKind::Welcome, header.session.get(), &welcome);
         reply.map(|reply| DecryptedDatagram::Hello { reply }).ok_or(RejectReason::Crowded)
     }
 
-    fn decrypt_welcome(
+    fn decrypt_hello_reply(
         &mut self,
         now: Timestamp,
         from: SocketAddr,
@@ -387,7 +392,7 @@ impl Session {
             return Err(RejectReason::Unasked);
         }
         let address = self.hellos.complete_handshake(counter).ok_or(RejectReason::Unasked)?;
-        self.addresses.record_welcome(now, from.ip(), header.key_id);
+        self.addresses.record_hello_reply(now, from.ip(), header.key_id);
         self.verified_sessions.insert(address, header.session);
         let verified = self.senders.mark_verified(address, header.session);
         Ok(DecryptedDatagram::Welcome { address, session: header.session, verified })
@@ -443,24 +448,29 @@ impl Session {
         header: &Header,
         bytes: &[u8],
     ) -> RejectReason {
-        let opened = self.shared_secret_with(now, header.session);
-        let opened = opened.and_then(|secret| self.decrypt_datagram(header, secret, self.id().get(), bytes));
-        let Ok((cipher, plaintext)) = opened else { return RejectReason::Replay };
+        let decrypted = self.shared_secret_with(now, header.session);
+        let decrypted = decrypted.and_then(|secret| self.decrypt_datagram(header, secret, self.id().get(), bytes));
+        let Ok((cipher, plaintext)) = decrypted else { return RejectReason::Replay };
         // If two hosts have each other's sessions marked as used up, nothing else would get through.
         if let Some(counter) = notice::decode(&plaintext) {
             return self.handle_replay_notice(counter);
         }
-        let Some(highest) = self.senders.record_rejected(now, header.session, header.counter) else {
+        let Some(highest) = self.senders.record_rejected_counter(now, header.session, header.counter) else {
             return RejectReason::Replay;
         };
         let owner = self.senders.session_owner(now, header.session, from.ip()).and_then(|id| self.senders.member(id));
         let to = owner.filter(|peer| peer.session == header.session).map(|peer| peer.address);
-        let sealed_notice =
-            self.sealer.seal(&cipher, DatagramKind::Data, header.session.get(), &notice::encode(highest));
+        let encrypted_notice = self.encryptor.encrypt_datagram(
+            &cipher,
+            DatagramKind::Data,
+            header.session.get(),
+            &notice::encode(highest),
+        );
         // A non-member never gets more than it sent.
-        let sealed_notice = sealed_notice.filter(|sealed_notice| to.is_some() || sealed_notice.len() <= bytes.len());
+        let encrypted_notice =
+            encrypted_notice.filter(|encrypted_notice| to.is_some() || encrypted_notice.len() <= bytes.len());
         if self.replay_notices.len() < REPLAY_NOTICES_MAX {
-            self.replay_notices.extend(sealed_notice.map(|sealed_notice| (to.unwrap_or(from), sealed_notice)));
+            self.replay_notices.extend(encrypted_notice.map(|encrypted_notice| (to.unwrap_or(from), encrypted_notice)));
         }
         RejectReason::Replay
     }
@@ -468,7 +478,7 @@ impl Session {
     /// Handles a notice that a peer has seen `counter` as the highest in this host's session. This host has used only
     /// those below its own counter.
     fn handle_replay_notice(&mut self, counter: u32) -> RejectReason {
-        if self.sealer.counter().is_some_and(|next_counter| counter < next_counter) {
+        if self.encryptor.counter().is_some_and(|next_counter| counter < next_counter) {
             return RejectReason::Replay;
         }
         self.is_session_used_by_other_host = true;
@@ -476,12 +486,12 @@ impl Session {
     }
 
     fn encrypt_hello(&mut self, cipher: &Cipher, now: Timestamp, to: SocketAddr) -> Option<Vec<u8>> {
-        let counter = self.sealer.counter()?;
-        let derived = self.keys.derive(b"peermon challenge 1", &counter.to_be_bytes());
+        let counter = self.encryptor.counter()?;
+        let derived = self.keys.derive_key(b"peermon challenge 1", &counter.to_be_bytes());
         let mut challenge = Challenge::default();
         challenge.copy_from_slice(&derived[..size_of::<Challenge>()]);
         self.hellos.record_sent(now, counter, to, challenge);
         let hello = [&challenge[..], &self.keys.public_key().unwrap_or_default()].concat();
-        self.sealer.seal(cipher, DatagramKind::Hello, UNKNOWN_RECEIVER, &hello)
+        self.encryptor.encrypt_datagram(cipher, DatagramKind::Hello, UNKNOWN_RECEIVER, &hello)
     }
 }

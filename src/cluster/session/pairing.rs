@@ -24,7 +24,7 @@ const SPAKE2_MESSAGE_LEN: usize = 33;
 pub const OPENING_MESSAGE_LEN: usize = PROTOCOL_IDENTIFIER.len() + SPAKE2_MESSAGE_LEN;
 
 /// The length of the key confirmation.
-pub const PROOF_LEN: usize = 32;
+pub const KEY_CONFIRMATION_LEN: usize = 32;
 
 /// The digits of a code, few enough to read over the phone. The last is a check digit.
 const CODE_DIGITS: usize = 9;
@@ -143,20 +143,20 @@ impl Pairing {
     pub fn start(role: PairingRole, code: &JoinCode, entropy: impl CryptoRng) -> (Self, [u8; OPENING_MESSAGE_LEN]) {
         let password = Password::new(code.0.as_bytes());
         let [joiner, inviter] = [PairingRole::Joiner, PairingRole::Inviter].map(|role| Identity::new(role.name()));
-        let (exchange, element) = match role {
+        let (exchange, spake2_message) = match role {
             PairingRole::Joiner => Spake2::start_a_with_rng(&password, &joiner, &inviter, entropy),
             PairingRole::Inviter => Spake2::start_b_with_rng(&password, &joiner, &inviter, entropy),
         };
         let mut opening = [0; OPENING_MESSAGE_LEN];
         opening[..PROTOCOL_IDENTIFIER.len()].copy_from_slice(PROTOCOL_IDENTIFIER);
-        opening[PROTOCOL_IDENTIFIER.len()..].copy_from_slice(&element);
+        opening[PROTOCOL_IDENTIFIER.len()..].copy_from_slice(&spake2_message);
         (Self { role, exchange }, opening)
     }
 
     /// Processes the peer's opening message. This does not yet show whether the peer knows the code.
     pub fn finish(self, opening: &[u8; OPENING_MESSAGE_LEN]) -> Result<Paired, PairingError> {
-        let element = opening.strip_prefix(PROTOCOL_IDENTIFIER).ok_or(PairingError::Greeting)?;
-        let secret = self.exchange.finish(element).map_err(|_| PairingError::Element)?;
+        let spake2_message = opening.strip_prefix(PROTOCOL_IDENTIFIER).ok_or(PairingError::Greeting)?;
+        let secret = self.exchange.finish(spake2_message).map_err(|_| PairingError::Element)?;
         Ok(Paired { role: self.role, secret: Hkdf::new(None, &secret) })
     }
 }
@@ -176,34 +176,34 @@ impl fmt::Debug for Paired {
 impl Paired {
     /// The proof that this side knows the code. The inviter sends it only after verifying the joiner's proof.
     #[must_use]
-    pub fn proof(&self) -> [u8; PROOF_LEN] {
-        self.derive(self.role, b"knows the code")
+    pub fn key_confirmation(&self) -> [u8; KEY_CONFIRMATION_LEN] {
+        self.derive_key(self.role, b"knows the code")
     }
 
     /// Whether the peer knows the code. The timing reveals nothing, because each secret is checked only once.
     #[must_use]
-    pub fn verify_proof(&self, proof: &[u8; PROOF_LEN]) -> bool {
-        *proof == self.derive(self.role.other(), b"knows the code")
+    pub fn verify_key_confirmation(&self, key_confirmation: &[u8; KEY_CONFIRMATION_LEN]) -> bool {
+        *key_confirmation == self.derive_key(self.role.other(), b"knows the code")
     }
 
     /// Encrypts `text` for the peer. Each direction has its own single-use key, so send only one message.
     #[must_use]
-    pub fn seal(&self, text: &[u8]) -> Vec<u8> {
-        let sealed = self.cipher(self.role).encrypt(&Nonce::default(), text);
-        sealed.expect("it is shorter than the 64 GiB of RFC 8452")
+    pub fn encrypt_message(&self, text: &[u8]) -> Vec<u8> {
+        let ciphertext = self.cipher(self.role).encrypt(&Nonce::default(), text);
+        ciphertext.expect("it is shorter than the 64 GiB of RFC 8452")
     }
 
     /// Decrypts the peer's message, or returns `None` if it was altered.
     #[must_use]
-    pub fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
-        self.cipher(self.role.other()).decrypt(&Nonce::default(), sealed).ok()
+    pub fn decrypt_message(&self, ciphertext: &[u8]) -> Option<Vec<u8>> {
+        self.cipher(self.role.other()).decrypt(&Nonce::default(), ciphertext).ok()
     }
 
     fn cipher(&self, sender: PairingRole) -> Aes256GcmSiv {
-        Aes256GcmSiv::new(&self.derive(sender, b"says").into())
+        Aes256GcmSiv::new(&self.derive_key(sender, b"says").into())
     }
 
-    fn derive(&self, sender: PairingRole, purpose: &[u8]) -> [u8; 32] {
+    fn derive_key(&self, sender: PairingRole, purpose: &[u8]) -> [u8; 32] {
         let mut bytes = [0; 32];
         self.secret
             .expand_multi_info(&[sender.name(), b" ", purpose], &mut bytes)
@@ -256,18 +256,27 @@ mod tests {
     #[test]
     fn matching_join_codes_authenticate_and_decrypt() {
         let [inviter, joiner] = pair([7, 7]);
-        assert!(inviter.verify_proof(&joiner.proof()) && joiner.verify_proof(&inviter.proof()));
-        assert_eq!(joiner.open(&inviter.seal(b"the key")).as_deref(), Some(&b"the key"[..]));
-        assert_eq!(inviter.open(&joiner.seal(b"node2")).as_deref(), Some(&b"node2"[..]));
+        assert!(
+            inviter.verify_key_confirmation(&joiner.key_confirmation())
+                && joiner.verify_key_confirmation(&inviter.key_confirmation())
+        );
+        assert_eq!(joiner.decrypt_message(&inviter.encrypt_message(b"the key")).as_deref(), Some(&b"the key"[..]));
+        assert_eq!(inviter.decrypt_message(&joiner.encrypt_message(b"node2")).as_deref(), Some(&b"node2"[..]));
         // A side's own messages are not accepted as the peer's.
-        assert!(!joiner.verify_proof(&joiner.proof()) && joiner.open(&joiner.seal(b"node2")).is_none());
+        assert!(
+            !joiner.verify_key_confirmation(&joiner.key_confirmation())
+                && joiner.decrypt_message(&joiner.encrypt_message(b"node2")).is_none()
+        );
     }
 
     #[test]
     fn wrong_join_code_fails_authentication_and_decryption() {
         let [inviter, joiner] = pair([7, 8]);
-        assert!(!inviter.verify_proof(&joiner.proof()) && !joiner.verify_proof(&inviter.proof()));
-        assert_eq!(joiner.open(&inviter.seal(b"the key")), None);
+        assert!(
+            !inviter.verify_key_confirmation(&joiner.key_confirmation())
+                && !joiner.verify_key_confirmation(&inviter.key_confirmation())
+        );
+        assert_eq!(joiner.decrypt_message(&inviter.encrypt_message(b"the key")), None);
     }
 
     #[test]
@@ -312,8 +321,8 @@ mod tests {
             to_inviter[index] ^= change;
             let joiner = joiner.finish(&to_joiner).unwrap();
             if let Ok(inviter) = inviter.finish(&to_inviter) {
-                prop_assert!(!inviter.verify_proof(&joiner.proof()) && !joiner.verify_proof(&inviter.proof()));
-                prop_assert_eq!(joiner.open(&inviter.seal(b"the key")), None);
+                prop_assert!(!inviter.verify_key_confirmation(&joiner.key_confirmation()) && !joiner.verify_key_confirmation(&inviter.key_confirmation()));
+                prop_assert_eq!(joiner.decrypt_message(&inviter.encrypt_message(b"the key")), None);
             }
         }
     }

@@ -34,7 +34,7 @@ impl Session {
         if has_key != session.has_key() || has_key && SessionId::from_public_key(&key) != session {
             return Err(RejectReason::Malformed);
         }
-        if has_key && self.senders.pair_key_mut(session).is_none() && self.peer_keys.touch(session).is_none() {
+        if has_key && self.senders.pairwise_key_mut(session).is_none() && self.peer_keys.touch(session).is_none() {
             self.peer_keys.insert(session, PairwiseKeyState::Pending(key));
         }
         Ok(*challenge)
@@ -50,7 +50,7 @@ impl Session {
         if !self.id().has_key() || !session.has_key() {
             return Ok(None);
         }
-        let (pair, budget) = match self.senders.pair_key_mut(session) {
+        let (pair, budget) = match self.senders.pairwise_key_mut(session) {
             Some(pair) => (pair, &mut self.key_agreement_rate_limits[0]),
             None => (
                 self.peer_keys.touch(session).ok_or(RejectReason::DoesNotOpen)?,
@@ -85,7 +85,7 @@ impl Session {
         let mut ciphers = keys.map(|key| self.cipher(key, secret, header.session));
         ciphers
             .find_map(|cipher| {
-                let plaintext = self.sealer.open(&cipher, header, receiver, bytes)?;
+                let plaintext = self.encryptor.decrypt_datagram(&cipher, header, receiver, bytes)?;
                 Some((cipher, plaintext))
             })
             .ok_or(RejectReason::DoesNotOpen)

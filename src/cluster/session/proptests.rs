@@ -49,7 +49,7 @@ fn message_to(sender: &mut Session, receiver: &Member, message: &Message) -> Vec
 impl Session {
     /// The usage of each table, excluding the remaining budgets.
     fn table_sizes(&self) -> [usize; 7] {
-        let [members, claims, claimed, strangers, aside] = self.senders.sizes();
+        let [members, claims, claimed, strangers, aside] = self.senders.table_sizes();
         [members, claims, claimed, strangers, aside, self.hellos.len(), self.addresses.len()]
     }
 
@@ -74,7 +74,7 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
     for number in 0..100_000u32 {
         forger.start_session(NOW, SessionId::from_entropy(1_000 + u64::from(number)));
         let datagram = heartbeat(&mut forger, &host_member);
-        let opened = host.open(NOW, address(1_000 + number), &datagram);
+        let opened = host.decrypt_incoming(NOW, address(1_000 + number), &datagram);
         let expected = if (number as usize) < EVICTED_SESSIONS_MAX + NON_MEMBER_SESSIONS_MAX {
             Ok(())
         } else {
@@ -87,19 +87,19 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
     }
     host.assert_tables_bounded();
     for datagram in &early_datagrams {
-        assert_eq!(host.open(NOW, address(5), datagram), Err(RejectReason::Replay));
+        assert_eq!(host.decrypt_incoming(NOW, address(5), datagram), Err(RejectReason::Replay));
     }
-    assert!(host.is_exhausted());
+    assert!(host.is_counter_exhausted());
     let from_peer = heartbeat(&mut peer, &host_member);
-    assert!(host.open(NOW, address(2), &from_peer).is_ok(), "members are still accepted");
+    assert!(host.decrypt_incoming(NOW, address(2), &from_peer).is_ok(), "members are still accepted");
 
     host.start_session(NOW, SessionId::from_entropy(99));
-    assert!(!host.is_exhausted());
+    assert!(!host.is_counter_exhausted());
     let restarted = member(1, host.id());
-    assert!(host.open(NOW, address(3), &heartbeat(&mut forger, &restarted)).is_ok());
-    assert!(host.open(NOW, address(2), &heartbeat(&mut peer, &restarted)).is_ok());
+    assert!(host.decrypt_incoming(NOW, address(3), &heartbeat(&mut forger, &restarted)).is_ok());
+    assert!(host.decrypt_incoming(NOW, address(2), &heartbeat(&mut peer, &restarted)).is_ok());
     for datagram in early_datagrams.iter().chain([&from_peer]) {
-        assert_eq!(host.open(NOW, address(5), datagram), Err(RejectReason::DoesNotOpen));
+        assert_eq!(host.decrypt_incoming(NOW, address(5), datagram), Err(RejectReason::DoesNotOpen));
     }
 }
 
@@ -114,12 +114,12 @@ fn session_tables_stay_bounded_under_member_churn() {
         let host_number = if number < 30_000 { number } else { number % 500 };
         host.add_member(NOW, member(host_number, peer_session.id()));
         let datagram = heartbeat(&mut peer_session, &host_member);
-        let opened = host.open(NOW, address(host_number), &datagram);
+        let opened = host.decrypt_incoming(NOW, address(host_number), &datagram);
         assert!(opened.is_ok() || opened == Err(RejectReason::Crowded), "{opened:?}");
-        assert!(host.open(NOW, address(7), &datagram).is_err());
+        assert!(host.decrypt_incoming(NOW, address(7), &datagram).is_err());
         if number.is_multiple_of(3) {
             host.remove_member(member(host_number, peer_session.id()).id);
-            assert!(host.open(NOW, address(7), &datagram).is_err());
+            assert!(host.decrypt_incoming(NOW, address(7), &datagram).is_err());
         }
     }
     assert_eq!(host.table_sizes()[0], HOSTS_MAX);
@@ -135,21 +135,27 @@ fn returning_members_are_accepted_but_replays_are_not() {
     for (number, peer_session) in (2u32..).zip(&mut absent_peers) {
         host.add_member(NOW, member(number, peer_session.id()));
         datagrams.push(heartbeat(peer_session, &host_member));
-        assert!(host.open(NOW, address(number), datagrams.last().unwrap()).is_ok());
+        assert!(host.decrypt_incoming(NOW, address(number), datagrams.last().unwrap()).is_ok());
     }
     for (number, peer_session) in (2u32..).zip(&absent_peers) {
         host.remove_member(member(number, peer_session.id()).id);
     }
     for (number, datagram) in (2u32..).zip(&datagrams) {
-        assert_eq!(host.open(NOW, address(number), datagram), Err(RejectReason::Replay));
+        assert_eq!(host.decrypt_incoming(NOW, address(number), datagram), Err(RejectReason::Replay));
     }
     for (number, peer_session) in (2u32..).zip(&mut absent_peers) {
-        assert!(host.open(NOW, address(number), &heartbeat(peer_session, &host_member)).is_ok(), "as an unknown peer");
+        assert!(
+            host.decrypt_incoming(NOW, address(number), &heartbeat(peer_session, &host_member)).is_ok(),
+            "as an unknown peer"
+        );
         host.add_member(NOW, member(number, peer_session.id()));
-        assert!(host.open(NOW, address(number), &heartbeat(peer_session, &host_member)).is_ok(), "as a member");
+        assert!(
+            host.decrypt_incoming(NOW, address(number), &heartbeat(peer_session, &host_member)).is_ok(),
+            "as a member"
+        );
     }
     for datagram in &datagrams {
-        assert_eq!(host.open(NOW, address(9), datagram), Err(RejectReason::Replay));
+        assert_eq!(host.decrypt_incoming(NOW, address(9), datagram), Err(RejectReason::Replay));
     }
     host.assert_tables_bounded();
 }
@@ -162,7 +168,7 @@ fn hello_flood_is_limited_to_32_replies_per_second() {
         let now = NOW.after(Duration::from_millis(millisecond));
         for _ in 0..10 {
             let hello = flooder.hello(now, address(1)).datagrams.remove(0);
-            match host.open(now, address(2), &hello) {
+            match host.decrypt_incoming(now, address(2), &hello) {
                 Ok(DecryptedDatagram::Hello { reply }) => {
                     assert!(reply.len() <= hello.len());
                     replies += 1;
@@ -174,7 +180,7 @@ fn hello_flood_is_limited_to_32_replies_per_second() {
     assert!((64 + 319..=64 + 320).contains(&replies), "{replies}");
     host.assert_tables_bounded();
     let other_hello = session(3).hello(NOW, address(1)).datagrams.remove(0);
-    assert!(host.open(NOW, address(3), &other_hello).is_ok(), "other addresses are not affected");
+    assert!(host.decrypt_incoming(NOW, address(3), &other_hello).is_ok(), "other addresses are not affected");
 }
 
 #[test]
@@ -182,7 +188,7 @@ fn session_tables_stay_bounded_under_spoofed_hellos() {
     let (mut host, mut flooder) = (session(1), session(2));
     for number in 0..20_000 {
         let hello = flooder.hello(NOW, address(number)).datagrams.remove(0);
-        assert!(host.open(NOW, address(number), &hello).is_ok());
+        assert!(host.decrypt_incoming(NOW, address(number), &hello).is_ok());
     }
     host.assert_tables_bounded();
     flooder.assert_tables_bounded();
@@ -198,7 +204,7 @@ fn member_is_limited_to_256_datagrams_per_second() {
     for millisecond in 0..10_000u64 {
         let now = NOW.after(Duration::from_millis(millisecond));
         for _ in 0..5 {
-            match host.open(now, address(2), &heartbeat(&mut faulty, &host_member)) {
+            match host.decrypt_incoming(now, address(2), &heartbeat(&mut faulty, &host_member)) {
                 Ok(_) => accepted += 1,
                 Err(reason) => assert_eq!(reason, RejectReason::MemberBudget),
             }
@@ -211,15 +217,15 @@ fn member_is_limited_to_256_datagrams_per_second() {
 fn unverified_members_share_address_rate_limit() {
     let mut host = session(1);
     let host_member = member(1, host.id());
-    let mut fake_members: Vec<Session> = (2..42).map(session).collect();
-    for (number, sender) in (2..).zip(&fake_members) {
+    let mut forged_members: Vec<Session> = (2..42).map(session).collect();
+    for (number, sender) in (2..).zip(&forged_members) {
         host.add_member(NOW, member(number, sender.id()));
     }
     let mut accepted = 0;
     for millisecond in 0..10_000u64 {
         let now = NOW.after(Duration::from_millis(millisecond));
-        let sender = &mut fake_members[millisecond as usize % 40];
-        match host.open(now, address(2), &heartbeat(sender, &host_member)) {
+        let sender = &mut forged_members[millisecond as usize % 40];
+        match host.decrypt_incoming(now, address(2), &heartbeat(sender, &host_member)) {
             Ok(_) => accepted += 1,
             Err(reason) => assert_eq!(reason, RejectReason::StrangerBudget),
         }
@@ -260,7 +266,7 @@ fn node_id(rng: &mut SeededRng) -> NodeId {
 }
 
 #[test]
-fn replies_to_unverified_addresses_never_exceed_requests() {
+fn unverified_address_gets_no_more_bytes_than_it_sent() {
     let mut rng = SeededRng::new(1);
     let mut host = session(1);
     let host_member = member(1, host.id());
@@ -276,7 +282,7 @@ fn replies_to_unverified_addresses_never_exceed_requests() {
             _ => message_to(requester, &host_member, &any_message(&mut rng)),
         };
         *received_bytes.entry(from.ip()).or_default() += request.len();
-        match host.open(now, from, &request) {
+        match host.decrypt_incoming(now, from, &request) {
             Ok(DecryptedDatagram::Hello { reply }) => *sent_bytes.entry(from.ip()).or_default() += reply.len(),
             Ok(DecryptedDatagram::Message { sender, .. }) => {
                 let to = Destination::Stranger { address: sender.address, session: sender.session };
@@ -318,7 +324,7 @@ proptest! {
             bytes[12..16].copy_from_slice(&counter.to_be_bytes());
         }
         let from = SocketAddr::from((from, 1288));
-        prop_assert!(host.open(NOW, from, &bytes).is_err());
+        prop_assert!(host.decrypt_incoming(NOW, from, &bytes).is_err());
         prop_assert_eq!(host.table_sizes(), before);
         prop_assert_eq!(host.reject_counts().len(), 1);
         prop_assert_eq!(host.reject_counts()[0].last_sender, Some(from.ip()));
@@ -332,10 +338,10 @@ proptest! {
         let (mut host, mut faulty) = (session(1), session(2));
         host.add_member(NOW, member(2, faulty.id()));
         let cipher = faulty.keyring.keys()[0].cluster_cipher();
-        let bytes = faulty.sealer.seal(&cipher, DatagramKind::Data, host.id().get(), &text).unwrap();
-        let result = host.open(NOW, address(2), &bytes);
+        let bytes = faulty.encryptor.encrypt_datagram(&cipher, DatagramKind::Data, host.id().get(), &text).unwrap();
+        let result = host.decrypt_incoming(NOW, address(2), &bytes);
         prop_assert!(matches!(result, Err(RejectReason::Malformed | RejectReason::NewerMessage)), "{:?}", result);
-        prop_assert_eq!(host.open(NOW, address(2), &bytes), Err(RejectReason::Replay));
+        prop_assert_eq!(host.decrypt_incoming(NOW, address(2), &bytes), Err(RejectReason::Replay));
     }
 }
 
@@ -350,16 +356,16 @@ fn member_with_key(number: u32, session: &Session) -> Member {
 }
 
 #[test]
-fn welcome_reply_is_unforgeable_and_same_size_as_hello() {
+fn hello_reply_is_unforgeable_and_same_size_as_hello() {
     for (mut requester, mut responder) in
         [(signing_session(1), signing_session(2)), (session(1), signing_session(2)), (signing_session(1), session(2))]
     {
         let hello = requester.hello(NOW, address(2)).datagrams.remove(0);
-        let Ok(DecryptedDatagram::Hello { reply }) = responder.open(NOW, address(1), &hello) else {
+        let Ok(DecryptedDatagram::Hello { reply }) = responder.decrypt_incoming(NOW, address(1), &hello) else {
             panic!("expected a hello")
         };
         assert_eq!(reply.len(), hello.len());
-        let opened = requester.open(NOW, address(2), &reply);
+        let opened = requester.decrypt_incoming(NOW, address(2), &reply);
         assert!(
             matches!(opened, Ok(DecryptedDatagram::Welcome { session, .. }) if session == responder.id()),
             "{opened:?}"
@@ -373,15 +379,16 @@ fn welcome_reply_is_unforgeable_and_same_size_as_hello() {
     let challenge = attacker.store_peer_key(header.session, &text).unwrap();
     let answer = challenge_response(attacker.shared_secret_with(NOW, header.session).unwrap(), challenge);
     let welcome = [&header.counter.to_be_bytes()[..], &answer, &victim.public_key().unwrap()].concat();
-    attacker.sealer.start_session(victim.id());
-    let forged = attacker.sealer.seal(&cipher, DatagramKind::Welcome, header.session.get(), &welcome).unwrap();
-    assert_eq!(requester.open(NOW, address(2), &forged), Err(RejectReason::Unasked));
+    attacker.encryptor.start_session(victim.id());
+    let forged =
+        attacker.encryptor.encrypt_datagram(&cipher, DatagramKind::Welcome, header.session.get(), &welcome).unwrap();
+    assert_eq!(requester.decrypt_incoming(NOW, address(2), &forged), Err(RejectReason::Unasked));
     // The real host's welcome is still accepted.
     let mut victim = victim;
-    let Ok(DecryptedDatagram::Hello { reply }) = victim.open(NOW, address(1), &hello) else {
+    let Ok(DecryptedDatagram::Hello { reply }) = victim.decrypt_incoming(NOW, address(1), &hello) else {
         panic!("expected a hello")
     };
-    assert!(matches!(requester.open(NOW, address(2), &reply), Ok(DecryptedDatagram::Welcome { .. })));
+    assert!(matches!(requester.decrypt_incoming(NOW, address(2), &reply), Ok(DecryptedDatagram::Welcome { .. })));
 }
 
 #[test]
@@ -390,12 +397,15 @@ fn cluster_key_holder_cannot_impersonate_or_eavesdrop() {
     let host_member = member_with_key(1, &host);
     host.add_member(NOW, member_with_key(2, &peer));
     let genuine = heartbeat(&mut peer, &host_member);
-    attacker.sealer.start_session(peer.id());
+    attacker.encryptor.start_session(peer.id());
     let forged = heartbeat(&mut attacker, &host_member);
-    assert_eq!(host.open(NOW, address(2), &forged), Err(RejectReason::DoesNotOpen));
-    assert!(host.open(NOW, address(2), &genuine).is_ok());
+    assert_eq!(host.decrypt_incoming(NOW, address(2), &forged), Err(RejectReason::DoesNotOpen));
+    assert!(host.decrypt_incoming(NOW, address(2), &genuine).is_ok());
     // The forgery does not use up that session's counters either.
-    assert!(host.open(NOW, address(2), &heartbeat(&mut peer, &host_member)).is_ok() && !host.is_exhausted());
+    assert!(
+        host.decrypt_incoming(NOW, address(2), &heartbeat(&mut peer, &host_member)).is_ok()
+            && !host.is_counter_exhausted()
+    );
     attacker.add_member(NOW, member_with_key(2, &peer));
     let header = Header::read(&genuine).unwrap();
     let secret = attacker.keys.shared_secret(&peer.public_key().unwrap());

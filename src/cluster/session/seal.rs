@@ -15,7 +15,7 @@ const MAGIC: u8 = 0xb5;
 const VERSION: u8 = 2;
 
 /// The highest version that is attributed to a newer peermon. Higher values are noise.
-const RECOGNIZED_NEWER_VERSIONS: u8 = 16;
+const RECOGNIZED_NEWER_VERSION_COUNT: u8 = 16;
 
 /// Magic, version, kind, key id, session, counter.
 const HEADER_LEN: usize = 16;
@@ -42,7 +42,7 @@ pub(super) enum DatagramKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub kind: DatagramKind,
-    /// The [`Key::id`] of the encryption key.
+    /// The The id of the encryption key.
     pub key_id: u8,
     /// The sender's session.
     pub session: SessionId,
@@ -65,7 +65,7 @@ impl Header {
             return Err(RejectReason::OlderVersion);
         }
         if version != VERSION {
-            let is_newer = (VERSION + 1..=VERSION + RECOGNIZED_NEWER_VERSIONS).contains(&version);
+            let is_newer = (VERSION + 1..=VERSION + RECOGNIZED_NEWER_VERSION_COUNT).contains(&version);
             return Err(if is_newer { RejectReason::NewerVersion } else { RejectReason::NotOurs });
         }
         let kind = match kind {
@@ -128,12 +128,18 @@ impl DatagramEncryptor {
     }
 
     /// Skips all counters below `counter`.
-    pub fn skip_to_counter(&mut self, counter: u32) {
+    pub fn advance_datagram_counter(&mut self, counter: u32) {
         self.counter = self.counter.max(u64::from(counter));
     }
 
     /// Encrypts `plaintext` for the session `receiver`. Returns `None` if this session is exhausted.
-    pub fn seal(&mut self, cipher: &Cipher, kind: DatagramKind, receiver: u64, plaintext: &[u8]) -> Option<Vec<u8>> {
+    pub fn encrypt_datagram(
+        &mut self,
+        cipher: &Cipher,
+        kind: DatagramKind,
+        receiver: u64,
+        plaintext: &[u8],
+    ) -> Option<Vec<u8>> {
         let header = Header { kind, key_id: cipher.key_id, session: self.session, counter: self.counter()? };
         self.counter += 1;
         let mut datagram = Vec::with_capacity(SEAL_OVERHEAD + plaintext.len());
@@ -152,7 +158,13 @@ impl DatagramEncryptor {
     }
 
     /// Decrypts `datagram`, whose header is `header`, if it was encrypted with this cipher for `receiver`.
-    pub fn open(&self, cipher: &Cipher, header: &Header, receiver: u64, datagram: &[u8]) -> Option<Vec<u8>> {
+    pub fn decrypt_datagram(
+        &self,
+        cipher: &Cipher,
+        header: &Header,
+        receiver: u64,
+        datagram: &[u8],
+    ) -> Option<Vec<u8>> {
         let (ciphertext, tag) = datagram.get(HEADER_LEN..)?.split_last_chunk::<AUTH_TAG_LEN>()?;
         let mut text = ciphertext.to_vec();
         cipher

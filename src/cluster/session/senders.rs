@@ -48,7 +48,7 @@ const REPLAY_NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The counters of one session that were rejected since the last accepted one.
 #[derive(Clone, Copy, Debug, Default)]
-struct RejectedCounters {
+struct ReplayRejectionState {
     consecutive_rejections: u32,
     notified_at: Option<Timestamp>,
 }
@@ -58,7 +58,7 @@ struct RejectedCounters {
 pub(super) struct SenderTable {
     members: IdMap<Peer>,
     /// The members that claim each session.
-    claims: BTreeSet<(SessionId, NodeId)>,
+    advertised_sessions: BTreeSet<(SessionId, NodeId)>,
     /// The windows of claimed sessions.
     member_replay_windows: BTreeMap<SessionId, ReplayWindow>,
     /// The windows of other sessions.
@@ -67,7 +67,7 @@ pub(super) struct SenderTable {
     evicted_counters: BTreeMap<SessionId, u32>,
     /// Whether `evicted_counters` has overflowed, so that an unknown session may have been heard before.
     is_session_table_full: bool,
-    rejected: LruMap<SessionId, RejectedCounters>,
+    rejected: LruMap<SessionId, ReplayRejectionState>,
 }
 
 /// A member.
@@ -79,7 +79,7 @@ pub(super) struct Peer {
     key_ids: [u8; KEYS_MAX],
     key_count: u8,
     /// The pairwise secret of its current session.
-    pub pair_key: Option<PairwiseKeyState>,
+    pub pairwise_key: Option<PairwiseKeyState>,
     datagram_rate_limit: TokenBucket,
     /// Whether its address answered our hello in its session.
     pub is_verified: bool,
@@ -103,7 +103,7 @@ impl Peer {
         (self.address, self.session) == (member.address, member.session)
     }
 
-    fn claims_session(&self, session: SessionId) -> bool {
+    fn advertises_session(&self, session: SessionId) -> bool {
         self.session == session || self.previous.is_some_and(|previous| previous.session == session)
     }
 
@@ -117,7 +117,7 @@ impl SenderTable {
     pub fn new() -> Self {
         Self {
             members: IdMap::default(),
-            claims: BTreeSet::new(),
+            advertised_sessions: BTreeSet::new(),
             member_replay_windows: BTreeMap::new(),
             non_member_replay_windows: LruMap::new(NON_MEMBER_SESSIONS_MAX),
             evicted_counters: BTreeMap::new(),
@@ -132,9 +132,9 @@ impl SenderTable {
 
     /// The member that owns `session`. If several claim it, the one at this address.
     pub fn session_owner(&self, now: Timestamp, session: SessionId, address: IpAddr) -> Option<NodeId> {
-        let claims = self.members_claiming_session(session).take(MEMBERS_PER_SESSION_MAX);
-        let mut owners =
-            claims.filter(|id| self.members.get(*id).is_some_and(|peer| peer.is_valid_session(now, session)));
+        let advertised_sessions = self.members_advertising_session(session).take(MEMBERS_PER_SESSION_MAX);
+        let mut owners = advertised_sessions
+            .filter(|id| self.members.get(*id).is_some_and(|peer| peer.is_valid_session(now, session)));
         let first = owners.next()?;
         let has_address = |id: &NodeId| {
             let advertised = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
@@ -165,7 +165,7 @@ impl SenderTable {
         } else if let Some(window) = self.non_member_replay_windows.touch(session) {
             window.mark_seen(counter);
         } else {
-            let Some(mut window) = self.take_unclaimed_replay_window(session) else { return false };
+            let Some(mut window) = self.take_non_member_replay_window(session) else { return false };
             window.mark_seen(counter);
             self.keep_non_member_window(session, window);
         }
@@ -175,11 +175,11 @@ impl SenderTable {
     /// Records an authenticated `counter` of `session` that is repeated or too old. If that cannot be a network
     /// duplicate and the owner was not just notified, returns the highest counter seen, for the owner to compare with
     /// its own.
-    pub fn record_rejected(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
+    pub fn record_rejected_counter(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
         let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session));
         let highest = window.map_or_else(|| self.evicted_counters.get(&session).copied(), ReplayWindow::highest)?;
         if self.rejected.touch(session).is_none() {
-            self.rejected.insert(session, RejectedCounters::default());
+            self.rejected.insert(session, ReplayRejectionState::default());
         }
         let rejected = self.rejected.get_mut(session)?;
         rejected.consecutive_rejections += 1;
@@ -201,12 +201,13 @@ impl SenderTable {
 
     /// Records that `address` answered our hello in `session`. Returns the members that this verifies.
     pub fn mark_verified(&mut self, address: SocketAddr, session: SessionId) -> Vec<NodeId> {
-        let claimants: Vec<NodeId> = self.members_claiming_session(session).take(MEMBERS_PER_SESSION_MAX).collect();
+        let advertising_members: Vec<NodeId> =
+            self.members_advertising_session(session).take(MEMBERS_PER_SESSION_MAX).collect();
         let mut try_verify = |id: &NodeId| {
             let peer = self.members.get_mut(*id).filter(|peer| (peer.address, peer.session) == (address, session));
             peer.map(|peer| peer.is_verified = true).is_some()
         };
-        claimants.into_iter().filter(|id| try_verify(id)).collect()
+        advertising_members.into_iter().filter(|id| try_verify(id)).collect()
     }
 
     /// Adds or updates `member`. `is_verified` means that its address has answered our hello.
@@ -231,9 +232,9 @@ impl SenderTable {
             previous,
             key_ids,
             key_count: u8::try_from(key_count).unwrap_or_default(),
-            pair_key: existing
+            pairwise_key: existing
                 .filter(|peer| peer.session == member.session)
-                .and_then(|peer| peer.pair_key)
+                .and_then(|peer| peer.pairwise_key)
                 .or(member.key.map(PairwiseKeyState::Pending)),
             datagram_rate_limit: existing
                 .map_or_else(|| TokenBucket::with_rate(now, MEMBER_DATAGRAM_RATE), |peer| peer.datagram_rate_limit),
@@ -243,10 +244,10 @@ impl SenderTable {
                 .map_or_else(|| TokenBucket::with_rate(now, HELLO_RATE), |peer| peer.hello_rate_limit),
         };
         self.members.insert(member.id, peer);
-        self.add_session_claim(member.session, member.id);
+        self.add_advertised_session(member.session, member.id);
         let expired_session = existing.and_then(|peer| peer.previous).map(|previous| previous.session);
-        if let Some(session) = expired_session.filter(|session| !peer.claims_session(*session)) {
-            self.remove_session_claim(session, member.id);
+        if let Some(session) = expired_session.filter(|session| !peer.advertises_session(*session)) {
+            self.remove_advertised_session(session, member.id);
         }
     }
 
@@ -254,7 +255,7 @@ impl SenderTable {
     pub fn remove_member(&mut self, id: NodeId) {
         if let Some(peer) = self.members.remove(id) {
             for session in peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]) {
-                self.remove_session_claim(session, id);
+                self.remove_advertised_session(session, id);
             }
         }
     }
@@ -263,9 +264,10 @@ impl SenderTable {
     pub fn clear_replay_windows(&mut self) {
         for peer in self.members.values_mut() {
             // Members do not know the new session's key yet, so a handshake comes first.
-            (peer.pair_key, peer.is_verified) = (None, false);
+            (peer.pairwise_key, peer.is_verified) = (None, false);
         }
-        self.member_replay_windows = self.claims.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
+        self.member_replay_windows =
+            self.advertised_sessions.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
         self.non_member_replay_windows.clear();
         self.rejected.clear();
         self.evicted_counters.clear();
@@ -278,35 +280,35 @@ impl SenderTable {
     }
 
     /// The previous session and key of `member`, if they have changed.
-    pub fn previous_pair_key(&self, member: &Member) -> Option<(SessionId, PairwiseKeyState)> {
+    pub fn previous_pairwise_key(&self, member: &Member) -> Option<(SessionId, PairwiseKeyState)> {
         let peer = self.members.get(member.id).filter(|peer| peer.session != member.session)?;
-        Some((peer.session, peer.pair_key?))
+        Some((peer.session, peer.pairwise_key?))
     }
 
     /// The pairwise secret of `session`, if it belongs to a member.
-    pub fn pair_key_mut(&mut self, session: SessionId) -> Option<&mut PairwiseKeyState> {
+    pub fn pairwise_key_mut(&mut self, session: SessionId) -> Option<&mut PairwiseKeyState> {
         let id = self
-            .members_claiming_session(session)
+            .members_advertising_session(session)
             .find(|id| self.members.get(*id).is_some_and(|peer| peer.session == session))?;
-        self.members.get_mut(id)?.pair_key.as_mut()
+        self.members.get_mut(id)?.pairwise_key.as_mut()
     }
 
-    fn members_claiming_session(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
+    fn members_advertising_session(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
         let (first, last) = (NodeId::from_bytes([0; 6]), NodeId::from_bytes([u8::MAX; 6]));
-        self.claims.range((session, first)..=(session, last)).map(|(_, id)| *id)
+        self.advertised_sessions.range((session, first)..=(session, last)).map(|(_, id)| *id)
     }
 
-    fn add_session_claim(&mut self, session: SessionId, id: NodeId) {
-        self.claims.insert((session, id));
+    fn add_advertised_session(&mut self, session: SessionId, id: NodeId) {
+        self.advertised_sessions.insert((session, id));
         if !self.member_replay_windows.contains_key(&session)
-            && let Some(window) = self.take_unclaimed_replay_window(session)
+            && let Some(window) = self.take_non_member_replay_window(session)
         {
             self.member_replay_windows.insert(session, window);
         }
     }
 
     /// Removes and returns the window of an unclaimed session. `None` means that its state may have been forgotten.
-    fn take_unclaimed_replay_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
+    fn take_non_member_replay_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
         let known = self
             .non_member_replay_windows
             .remove(session)
@@ -314,9 +316,9 @@ impl SenderTable {
         known.or_else(|| (!self.is_session_table_full).then_some(ReplayWindow::EMPTY))
     }
 
-    fn remove_session_claim(&mut self, session: SessionId, id: NodeId) {
-        self.claims.remove(&(session, id));
-        if self.members_claiming_session(session).next().is_none()
+    fn remove_advertised_session(&mut self, session: SessionId, id: NodeId) {
+        self.advertised_sessions.remove(&(session, id));
+        if self.members_advertising_session(session).next().is_none()
             && let Some(window) = self.member_replay_windows.remove(&session)
         {
             self.keep_non_member_window(session, window);
@@ -340,17 +342,19 @@ impl SenderTable {
 
     /// The usage of each table. Exactly the members' sessions must be claimed.
     #[cfg(test)]
-    pub fn sizes(&self) -> [usize; 5] {
+    pub fn table_sizes(&self) -> [usize; 5] {
         let sessions = |peer: &Peer| peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]);
-        let expected_claims =
+        let expected_sessions =
             self.members.iter().flat_map(|(id, peer)| sessions(peer).map(move |session| (session, id)));
-        assert_eq!(self.claims, expected_claims.collect());
+        assert_eq!(self.advertised_sessions, expected_sessions.collect());
         assert!(
-            self.member_replay_windows.keys().all(|session| self.members_claiming_session(*session).next().is_some())
+            self.member_replay_windows
+                .keys()
+                .all(|session| self.members_advertising_session(*session).next().is_some())
         );
         [
             self.members.len(),
-            self.claims.len(),
+            self.advertised_sessions.len(),
             self.member_replay_windows.len(),
             self.non_member_replay_windows.len(),
             self.evicted_counters.len(),

@@ -15,15 +15,15 @@ const REPLY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Traffic received and not yet answered.
 #[derive(Clone, Debug)]
-pub(super) struct StraySenders(LruMap<IpAddr, StrayAddress>);
+pub(super) struct StaleSessionSenders(LruMap<IpAddr, StaleSenderState>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct StrayAddress {
+struct StaleSenderState {
     bytes: usize,
     next_reply_time: Timestamp,
 }
 
-impl StraySenders {
+impl StaleSessionSenders {
     pub fn new() -> Self {
         Self(LruMap::new(TRACKED_ADDRESSES_MAX))
     }
@@ -33,14 +33,14 @@ impl StraySenders {
     pub fn allow_reply(&mut self, now: Timestamp, from: IpAddr, bytes: usize, reply_len: usize) -> bool {
         let from = from.to_canonical();
         if self.0.get(from).is_none() {
-            self.0.insert(from, StrayAddress { bytes: 0, next_reply_time: now });
+            self.0.insert(from, StaleSenderState { bytes: 0, next_reply_time: now });
         }
         let Some(state) = self.0.touch(from) else { return false };
         state.bytes = (state.bytes + bytes).min(2 * reply_len);
         if state.bytes < reply_len || now < state.next_reply_time {
             return false;
         }
-        *state = StrayAddress { bytes: state.bytes - reply_len, next_reply_time: now.after(REPLY_INTERVAL) };
+        *state = StaleSenderState { bytes: state.bytes - reply_len, next_reply_time: now.after(REPLY_INTERVAL) };
         true
     }
 }
@@ -50,10 +50,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_to_stray_datagrams_are_limited_in_rate_and_size() {
+    fn replies_to_old_session_datagrams_are_rate_and_size_limited() {
         let at_millis = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
-        let mut strays = StraySenders::new();
-        let mut receive = |millis, bytes| strays.allow_reply(at_millis(millis), [192, 0, 2, 1].into(), bytes, 36);
+        let mut stale_senders = StaleSessionSenders::new();
+        let mut receive =
+            |millis, bytes| stale_senders.allow_reply(at_millis(millis), [192, 0, 2, 1].into(), bytes, 36);
         assert!(!receive(0, 34));
         assert!(receive(10, 34), "two heartbeats are longer than a hello");
         assert!(!receive(20, 40));

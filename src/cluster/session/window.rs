@@ -11,61 +11,61 @@ const BITMAP_WORD_COUNT: usize = (REPLAY_WINDOW_SIZE / BITS_PER_WORD) as usize;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ReplayWindow {
     /// The highest counter seen plus one, or 0 if there was none.
-    next: u64,
+    next_counter: u64,
     /// Counter c of the last [`REPLAY_WINDOW_SIZE`] is stored at bit c modulo [`REPLAY_WINDOW_SIZE`]. It is allocated on first use, because
     /// most members of a large network never send to this host.
-    seen: Option<Box<[u64; BITMAP_WORD_COUNT]>>,
+    seen_counters: Option<Box<[u64; BITMAP_WORD_COUNT]>>,
 }
 
 impl ReplayWindow {
     /// The window of a sender that has not been heard.
-    pub const EMPTY: Self = Self { next: 0, seen: None };
+    pub const EMPTY: Self = Self { next_counter: 0, seen_counters: None };
 
     /// The window of a sender for which only the highest counter is known.
     pub fn from_highest(highest: u32) -> Self {
-        Self { next: u64::from(highest) + 1, seen: Some(Box::new([u64::MAX; BITMAP_WORD_COUNT])) }
+        Self { next_counter: u64::from(highest) + 1, seen_counters: Some(Box::new([u64::MAX; BITMAP_WORD_COUNT])) }
     }
 
     /// The highest counter seen.
     pub fn highest(&self) -> Option<u32> {
-        self.next.checked_sub(1).and_then(|highest| u32::try_from(highest).ok())
+        self.next_counter.checked_sub(1).and_then(|highest| u32::try_from(highest).ok())
     }
 
     /// Whether `counter` was already seen or is too old to check.
     pub fn has_seen(&self, counter: u32) -> bool {
         let counter = u64::from(counter);
-        if counter >= self.next {
+        if counter >= self.next_counter {
             return false;
         }
-        self.next - counter > REPLAY_WINDOW_SIZE || self.word(counter) & bit_mask(counter) != 0
+        self.next_counter - counter > REPLAY_WINDOW_SIZE || self.bitmap_word(counter) & bit_mask(counter) != 0
     }
 
     /// Records `counter`. One that is older than the window has no effect.
     pub fn mark_seen(&mut self, counter: u32) {
         let counter = u64::from(counter);
-        if counter >= self.next + REPLAY_WINDOW_SIZE {
-            self.seen = None;
+        if counter >= self.next_counter + REPLAY_WINDOW_SIZE {
+            self.seen_counters = None;
         } else {
             // The skipped counters were not seen. Clear their bits, which belonged to counters that leave the window.
-            let mut skipped = self.next;
+            let mut skipped = self.next_counter;
             while skipped < counter {
                 let whole_word = skipped.is_multiple_of(BITS_PER_WORD) && counter - skipped >= BITS_PER_WORD;
-                *self.word_mut(skipped) &= if whole_word { 0 } else { !bit_mask(skipped) };
+                *self.bitmap_word_mut(skipped) &= if whole_word { 0 } else { !bit_mask(skipped) };
                 skipped += if whole_word { BITS_PER_WORD } else { 1 };
             }
         }
-        if counter + REPLAY_WINDOW_SIZE >= self.next {
-            *self.word_mut(counter) |= bit_mask(counter);
+        if counter + REPLAY_WINDOW_SIZE >= self.next_counter {
+            *self.bitmap_word_mut(counter) |= bit_mask(counter);
         }
-        self.next = self.next.max(counter + 1);
+        self.next_counter = self.next_counter.max(counter + 1);
     }
 
-    fn word(&self, counter: u64) -> u64 {
-        self.seen.as_ref().map_or(0, |seen| seen[word_index(counter)])
+    fn bitmap_word(&self, counter: u64) -> u64 {
+        self.seen_counters.as_ref().map_or(0, |seen_counters| seen_counters[word_index(counter)])
     }
 
-    fn word_mut(&mut self, counter: u64) -> &mut u64 {
-        &mut self.seen.get_or_insert_default()[word_index(counter)]
+    fn bitmap_word_mut(&mut self, counter: u64) -> &mut u64 {
+        &mut self.seen_counters.get_or_insert_default()[word_index(counter)]
     }
 }
 
@@ -99,14 +99,14 @@ mod tests {
         #[test]
         fn replay_window_behaves_like_a_set_of_counters(counters in counters()) {
             let mut window = ReplayWindow::EMPTY;
-            let mut seen = BTreeSet::new();
+            let mut seen_counters = BTreeSet::new();
             for counter in counters {
-                let too_old = seen.last().is_some_and(|last: &u32| u64::from(*last - counter.min(*last)) >= REPLAY_WINDOW_SIZE);
-                prop_assert_eq!(window.has_seen(counter), too_old || seen.contains(&counter), "{}", counter);
+                let too_old = seen_counters.last().is_some_and(|last: &u32| u64::from(*last - counter.min(*last)) >= REPLAY_WINDOW_SIZE);
+                prop_assert_eq!(window.has_seen(counter), too_old || seen_counters.contains(&counter), "{}", counter);
                 window.mark_seen(counter);
                 prop_assert!(window.has_seen(counter));
-                seen.insert(counter);
-                prop_assert_eq!(window.highest(), seen.last().copied());
+                seen_counters.insert(counter);
+                prop_assert_eq!(window.highest(), seen_counters.last().copied());
             }
         }
     }

@@ -51,9 +51,11 @@ impl Fleet {
     }
 
     /// Injects a datagram that appears to come from `datagram.from`. It is not counted as any host's traffic.
-    pub fn inject(&mut self, datagram: Datagram) -> &mut Self {
+    pub fn inject_datagram(&mut self, datagram: Datagram) -> &mut Self {
         let Datagram { from, to, bytes } = datagram;
-        if let Some(host) = self.world.addresses.get(&to.ip()).and_then(|hosts_at_ip| hosts_at_ip.first()).copied() {
+        if let Some(host) =
+            self.world.hosts_by_address.get(&to.ip()).and_then(|hosts_at_ip| hosts_at_ip.first()).copied()
+        {
             let arrival_time = self.world.now.after(INJECTION_DELAY);
             self.world.schedule(arrival_time, host, SimEvent::Arrival { from, to, bytes });
         }
@@ -80,7 +82,7 @@ impl Fleet {
 
     /// A false suspicion of `subject`, correctly signed by `attacker`.
     #[must_use]
-    pub fn false_suspicion(&self, attacker: usize, subject: usize) -> Option<Record> {
+    pub fn forge_suspicion(&self, attacker: usize, subject: usize) -> Option<Record> {
         Some(self.hosts[attacker].daemon.as_ref()?.node().signed_suspicion(self.member(subject)?.id))
     }
 
@@ -117,9 +119,9 @@ impl Fleet {
     }
 
     /// Moves a host's counter close to the end of its session.
-    pub fn skip_to_counter(&mut self, host: usize, counter: u32) -> &mut Self {
+    pub fn advance_datagram_counter(&mut self, host: usize, counter: u32) -> &mut Self {
         if let Some(daemon) = &mut self.hosts[host].daemon {
-            daemon.skip_to_counter(counter);
+            daemon.advance_datagram_counter(counter);
         }
         self
     }

@@ -43,7 +43,7 @@ impl Fleet {
     pub fn crash(&mut self, host: usize) -> &mut Self {
         self.hosts[host].kill_daemon();
         self.hosts[host].power = PowerState::Off;
-        if let Some(hosts_at_ip) = self.world.addresses.get_mut(&self.hosts[host].address.ip())
+        if let Some(hosts_at_ip) = self.world.hosts_by_address.get_mut(&self.hosts[host].address.ip())
             && hosts_at_ip.len() > 1
         {
             hosts_at_ip.retain(|index| *index != host);
@@ -121,7 +121,7 @@ impl Fleet {
     }
 
     /// Starts a second machine that was given the address of `host` by mistake. Returns its number.
-    pub fn start_with_address_of(&mut self, host: usize) -> usize {
+    pub fn start_new_host_at_address_of(&mut self, host: usize) -> usize {
         let other = self.add_host();
         self.set_address(other, self.hosts[host].address);
         self.start(other);
@@ -147,10 +147,10 @@ impl Fleet {
 
     fn set_address(&mut self, host: usize, address: SocketAddr) {
         let old_ip = self.hosts[host].address.ip();
-        if let Some(hosts_at_ip) = self.world.addresses.get_mut(&old_ip) {
+        if let Some(hosts_at_ip) = self.world.hosts_by_address.get_mut(&old_ip) {
             hosts_at_ip.retain(|index| *index != host);
         }
-        self.world.addresses.entry(address.ip()).or_default().push(host);
+        self.world.hosts_by_address.entry(address.ip()).or_default().push(host);
         self.hosts[host].address = address;
     }
 
@@ -174,7 +174,7 @@ impl Fleet {
     }
 
     /// Starts a job on every host at a random time within `duration`, which sets the load to this value in hundredths.
-    pub fn start_job_everywhere(&mut self, duration: Duration, load_hundredths: u32) -> &mut Self {
+    pub fn start_job_on_all_hosts(&mut self, duration: Duration, load_hundredths: u32) -> &mut Self {
         for host in 0..self.hosts.len() {
             let start_time = self.world.now.after(self.world.rng.duration_below(duration));
             self.world.schedule(start_time, host, SimEvent::SetLoad(load_hundredths));
@@ -196,13 +196,13 @@ impl Fleet {
 
     /// Sets whether a machine accepts work.
     pub fn set_available(&mut self, host: usize, is_available: bool) -> &mut Self {
-        self.hosts[host].facts.refuses_work = !is_available;
+        self.hosts[host].facts.refuses_new_jobs = !is_available;
         self
     }
 
     /// Partitions the first `count` hosts from the others.
     pub fn partition(&mut self, count: usize) -> &mut Self {
-        for (host, partition) in self.world.network.partitions.iter_mut().enumerate() {
+        for (host, partition) in self.world.network.partition_by_host.iter_mut().enumerate() {
             *partition = u32::from(host >= count);
         }
         self
@@ -210,13 +210,13 @@ impl Fleet {
 
     /// Moves a host to a partition, where it hears only that partition's hosts. All hosts start in partition 0.
     pub fn move_to_partition(&mut self, host: usize, partition: u32) -> &mut Self {
-        self.world.network.partitions[host] = partition;
+        self.world.network.partition_by_host[host] = partition;
         self
     }
 
     /// Removes all partitions.
     pub fn heal_network(&mut self) -> &mut Self {
-        self.world.network.partitions.iter_mut().for_each(|partition| *partition = 0);
+        self.world.network.partition_by_host.iter_mut().for_each(|partition| *partition = 0);
         self.world.network.blocked_links.clear();
         self.world.network.hosts_dropping_inbound.clear();
         self.world.network.firewalled_hosts.clear();
@@ -269,7 +269,7 @@ impl Fleet {
     /// Drains or undrains a machine.
     pub fn drain(&mut self, host: usize, reason: Option<&str>) -> &mut Self {
         let facts = &mut self.hosts[host].facts;
-        *facts = HostFacts { refuses_work: false, metadata_facts: OptionalFacts::default(), ..facts.clone() };
+        *facts = HostFacts { refuses_new_jobs: false, metadata_facts: OptionalFacts::default(), ..facts.clone() };
         reason.into_iter().for_each(|reason| Drain::new("ada", reason, 0, None).add_to_facts(facts));
         let facts = facts.clone();
         self.broadcast_facts(host, facts)

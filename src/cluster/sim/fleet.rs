@@ -106,10 +106,10 @@ impl Fleet {
 
     /// Adds collectors, as [`Fleet::hosts`] does.
     #[must_use]
-    pub fn collectors(mut self, count: usize) -> Self {
-        self.new_host_config.collector = true;
+    pub fn monitor_only_hosts(mut self, count: usize) -> Self {
+        self.new_host_config.is_monitor_only = true;
         self = self.hosts(count);
-        self.new_host_config.collector = false;
+        self.new_host_config.is_monitor_only = false;
         self
     }
 
@@ -132,7 +132,7 @@ impl Fleet {
     /// Sets the range of network delays. The default is 0.1 to 0.5 ms.
     #[must_use]
     pub fn delay(mut self, min: Duration, max: Duration) -> Self {
-        self.world.network.delay = (min, max);
+        self.world.network.delay_range = (min, max);
         self
     }
 
@@ -160,8 +160,8 @@ impl Fleet {
         self.hosts.push(SimHost::new(index, address, new_host_config, boot_offset));
         self.world.traffic.push(Default::default());
         self.world.neighbours.push(Default::default());
-        self.world.network.partitions.push(0);
-        self.world.addresses.entry(address.ip()).or_default().push(index);
+        self.world.network.partition_by_host.push(0);
+        self.world.hosts_by_address.entry(address.ip()).or_default().push(index);
         index
     }
 
@@ -200,8 +200,8 @@ impl Fleet {
 
     /// A hash of every datagram's bytes and time. Identical runs have the same value.
     #[must_use]
-    pub fn fingerprint(&self) -> u64 {
-        self.world.fingerprint()
+    pub fn simulation_fingerprint(&self) -> u64 {
+        self.world.event_hash()
     }
 }
 

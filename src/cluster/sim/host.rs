@@ -46,7 +46,7 @@ pub(super) enum PowerState {
 #[derive(Clone, Debug)]
 pub(super) struct HostConfig {
     pub interval: Duration,
-    pub collector: bool,
+    pub is_monitor_only: bool,
     /// Whether it sends data that this version does not understand.
     pub is_newer_version: bool,
     pub seeds: Vec<SocketAddr>,
@@ -167,8 +167,12 @@ impl SimHost {
             name: self.name(),
             endpoint: Endpoint { address: self.address.ip(), port: self.address.port(), salt: 0 },
             extra_addresses: Vec::new(),
-            metadata_facts: HostFacts { labels: self.labels.clone(), software: "2.0.0".into(), ..HostFacts::default() }
-                .encode_metadata(),
+            encoded_metadata: HostFacts {
+                labels: self.labels.clone(),
+                software: "2.0.0".into(),
+                ..HostFacts::default()
+            }
+            .encode_metadata(),
             key_ids: keys.key_ids(),
         }
     }
@@ -180,7 +184,7 @@ impl SimHost {
         let keys = self.config.keyring();
         let settings = Settings {
             interval: self.config.interval,
-            collector: self.config.collector,
+            is_monitor_only: self.config.is_monitor_only,
             allowed_networks: self.config.allowed_networks.clone(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: self.config.disabled_mechanism,
@@ -222,7 +226,7 @@ impl SimHost {
             SimEvent::ClockJump => {
                 if self.is_up() {
                     let wall_seconds = self.wall_seconds(world.now);
-                    self.step(world, NodeInput::ClockJumped { wall_seconds });
+                    self.step(world, NodeInput::ClockJumped { unix_seconds: wall_seconds });
                 }
             }
             SimEvent::SetLoad(hundredths) => self.facts.load.load1_hundredths = Some(hundredths),
@@ -248,7 +252,7 @@ impl SimHost {
         if self.daemon.as_ref().is_some_and(|daemon| daemon.deadline() <= now) {
             self.step(world, NodeInput::Tick);
         } else {
-            self.schedule(world);
+            self.schedule_next_tick(world);
         }
     }
 
@@ -260,10 +264,10 @@ impl SimHost {
             return world.send_port_unreachable(self.index, from, to);
         }
         let traffic = &mut world.traffic[self.index];
-        traffic.received += 1;
+        traffic.received_datagrams += 1;
         traffic.received_bytes += bytes.len() as u64 + super::network::FRAMING_BYTES;
         if !self.is_process_stopped {
-            self.deliver(world, from, to, &bytes, Duration::ZERO);
+            self.deliver_datagram(world, from, to, &bytes, Duration::ZERO);
         } else if self.socket_queue.len() < SOCKET_QUEUE_MAX {
             self.socket_queue.push_back((world.now, from, to, bytes));
         }
@@ -276,21 +280,29 @@ impl SimHost {
             self.reload(world);
         }
         for (arrived_at, from, to, bytes) in std::mem::take(&mut self.socket_queue) {
-            self.deliver(world, from, to, &bytes, world.now.since(arrived_at));
+            self.deliver_datagram(world, from, to, &bytes, world.now.since(arrived_at));
         }
         if self.is_up() {
             self.step(world, NodeInput::Tick);
         }
     }
 
-    fn deliver(&mut self, world: &mut World, from: SocketAddr, to: SocketAddr, bytes: &[u8], queue_delay: Duration) {
+    fn deliver_datagram(
+        &mut self,
+        world: &mut World,
+        from: SocketAddr,
+        to: SocketAddr,
+        bytes: &[u8],
+        queue_delay: Duration,
+    ) {
         let now = self.clock(world.now);
         if self.config.is_newer_version {
             self.record_newer_version_data(now, from, bytes);
         }
         let Some(daemon) = &mut self.daemon else { return };
-        if let ReceiveOutcome::Rejected(reason) = daemon.receive(now, from, Some(to.ip()), queue_delay, bytes) {
-            *world.rejects.entry(reason).or_default() += 1;
+        if let ReceiveOutcome::Rejected(reason) = daemon.receive_datagram(now, from, Some(to.ip()), queue_delay, bytes)
+        {
+            *world.rejected_datagram_counts.entry(reason).or_default() += 1;
         }
         self.run_actions(world);
     }
@@ -318,7 +330,7 @@ impl SimHost {
         }
         let now = self.clock(world.now);
         let keys = self.config.keyring();
-        let metadata_facts = self.identity(&keys).metadata_facts;
+        let metadata_facts = self.identity(&keys).encoded_metadata;
         if let Some(daemon) = &mut self.daemon {
             daemon.reload(now, keys, self.config.allowed_networks.clone(), metadata_facts);
         }
@@ -339,8 +351,8 @@ impl SimHost {
                 IoAction::Measure => {
                     let facts = world.assign_sample_id(self.facts.clone(), self);
                     if let Some(daemon) = &mut self.daemon {
-                        daemon.observe_gpus(now, &facts);
-                        daemon.publish(now, &facts);
+                        daemon.handle_gpu_sample(now, &facts);
+                        daemon.publish_metrics(now, &facts);
                     }
                 }
                 IoAction::GenerateSession => {
@@ -352,7 +364,7 @@ impl SimHost {
                 IoAction::Event(event) => world.events.push((world.now, self.index, event)),
             }
         }
-        self.schedule(world);
+        self.schedule_next_tick(world);
     }
 
     fn send(&self, world: &mut World, transmit: Transmission) {
@@ -373,7 +385,7 @@ impl SimHost {
         }
     }
 
-    fn schedule(&mut self, world: &mut World) {
+    fn schedule_next_tick(&mut self, world: &mut World) {
         let Some(daemon) = &self.daemon else { return };
         let deadline = Timestamp::from_micros(daemon.deadline().as_micros().saturating_sub(self.boot_clock_offset));
         let deadline = deadline.max(world.now);
@@ -387,7 +399,9 @@ impl SimHost {
     fn record_newer_version_data(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
         // Use a copy of the session state, because a datagram can be decrypted only once.
         let Some(mut session) = self.daemon.as_ref().map(|daemon| daemon.session().clone()) else { return };
-        let Ok(DecryptedDatagram::Message { sender, message }) = session.open(now, from, bytes) else { return };
+        let Ok(DecryptedDatagram::Message { sender, message }) = session.decrypt_incoming(now, from, bytes) else {
+            return;
+        };
         for Aged { value, .. } in message.records() {
             if sender.member == Some(value.id()) {
                 if matches!(value, Record::Unknown(_)) {
@@ -480,7 +494,7 @@ impl HostConfig {
     pub fn new() -> Self {
         Self {
             interval: Duration::from_secs(20),
-            collector: false,
+            is_monitor_only: false,
             is_newer_version: false,
             seeds: Vec::new(),
             allowed_networks: NetworkList::default(),

@@ -23,7 +23,7 @@ use crate::model::{
 
 use super::fleet::{Fleet, PORT, address_of};
 use super::host::source_address;
-use super::measure::HostTableSurvey;
+use super::measure::HostTableStatistics;
 use super::neighbours::NeighbourTable;
 use super::network::{HostTraffic, Network};
 use super::world::{SimEvent, World};
@@ -41,12 +41,12 @@ const RECORDS_PER_MESSAGE: usize = 100;
 pub struct HybridFleet {
     fleet: Fleet,
     generators: Vec<TrafficGenerator>,
-    ring: RingIndex,
+    topology: ClusterTopology,
 }
 
 /// The hosts in ring order.
 #[derive(Debug)]
-struct RingIndex {
+struct ClusterTopology {
     interval: Duration,
     prefix_bits: u8,
     /// The host numbers of each group that has a complete host.
@@ -75,7 +75,7 @@ struct TrafficGenerator {
     /// Its relay in each group that has a complete host.
     relays: Vec<usize>,
     next_report_at: Timestamp,
-    next_bundle_at: Option<Timestamp>,
+    next_batch_at: Option<Timestamp>,
     queue: Vec<NodeId>,
     fully_simulated_watchers: Vec<NodeId>,
     next_heartbeat_at: Timestamp,
@@ -99,7 +99,7 @@ impl HybridFleet {
         let ids: Vec<NodeId> = (0..fully_simulated_count + generator_count)
             .map(|number| NodeId::derive(address_of(number), PORT, 0))
             .collect();
-        let mut ring = RingIndex {
+        let mut topology = ClusterTopology {
             interval,
             prefix_bits,
             groups: Vec::new(),
@@ -110,8 +110,8 @@ impl HybridFleet {
             host_number_by_id: ids.iter().enumerate().map(|(number, id)| (*id, number)).collect(),
             ids,
         };
-        ring.form_groups();
-        let mut hybrid = Self { fleet, generators: Vec::with_capacity(generator_count), ring };
+        topology.form_groups();
+        let mut hybrid = Self { fleet, generators: Vec::with_capacity(generator_count), topology };
         let members: Vec<Member> = (0..fully_simulated_count).filter_map(|host| hybrid.fleet.member(host)).collect();
         let mut metadata_records = Vec::with_capacity(generator_count);
         for number in fully_simulated_count..fully_simulated_count + generator_count {
@@ -130,37 +130,38 @@ impl HybridFleet {
         let key_ids = keys.key_ids();
         let mut session = Session::new(world.now, "peermon", keys, Default::default(), 1_200, id);
         members.iter().for_each(|member| session.add_member(world.now, member.clone()));
-        world.addresses.entry(address.ip()).or_default().push(number);
+        world.hosts_by_address.entry(address.ip()).or_default().push(number);
         world.traffic.push(HostTraffic::default());
         world.neighbours.push(NeighbourTable::default());
-        world.network.partitions.push(0);
-        let next_report_at = world.now.after(world.rng.duration_below(self.ring.interval));
+        world.network.partition_by_host.push(0);
+        let next_report_at = world.now.after(world.rng.duration_below(self.topology.interval));
         world.schedule(next_report_at, number, SimEvent::Deadline);
         let version = Version { incarnation: 1_800_000_000, sequence: 1 };
-        self.ring.generated_reports.push((report(self.ring.ids[number], version), world.now));
-        let relays = self.ring.groups.iter().map(|group| world.rng.choose(&group.members).copied().unwrap_or(number));
+        self.topology.generated_reports.push((report(self.topology.ids[number], version), world.now));
+        let relays =
+            self.topology.groups.iter().map(|group| world.rng.choose(&group.members).copied().unwrap_or(number));
         let generator = TrafficGenerator {
             number,
             address,
             session,
             relays: relays.collect(),
             next_report_at,
-            next_bundle_at: None,
+            next_batch_at: None,
             queue: Vec::new(),
-            fully_simulated_watchers: self.ring.fully_simulated_watchers(number),
+            fully_simulated_watchers: self.topology.fully_simulated_watchers(number),
             next_heartbeat_at: next_report_at,
             scheduled_at: Some(next_report_at),
         };
         self.generators.push(generator);
         HostMetadata {
-            id: self.ring.ids[number],
+            id: self.topology.ids[number],
             version,
             name: format!("stand-in-{number}").parse().expect("letters, hyphens and digits"),
             endpoint: Endpoint { address: address.ip(), port: PORT, salt: 0 },
             more_addresses: Vec::new(),
             session: id,
             key_ids,
-            interval: Age::from_duration(self.ring.interval),
+            interval: Age::from_duration(self.topology.interval),
             collector: false,
             signed: None,
             slow: HostFacts {
@@ -179,7 +180,7 @@ impl HybridFleet {
         let Some(first) = metadata_records.first() else { return };
         let sender = Sender { address: first.endpoint.socket(), session: first.session, member: None };
         let now = self.fleet.world.now;
-        for host in 0..self.ring.fully_simulated_count {
+        for host in 0..self.topology.fully_simulated_count {
             for batch in metadata_records.chunks(RECORDS_PER_MESSAGE) {
                 let mut records = Vec::with_capacity(2 * batch.len());
                 for metadata in batch {
@@ -202,7 +203,7 @@ impl HybridFleet {
     pub fn run(&mut self, duration: Duration) {
         let end = self.fleet.world.now.after(duration);
         while let Some((host, event)) = self.fleet.world.next_event_until(end) {
-            match host.checked_sub(self.ring.fully_simulated_count) {
+            match host.checked_sub(self.topology.fully_simulated_count) {
                 None => self.fleet.hosts[host].handle_event(&mut self.fleet.world, event),
                 Some(index) => self.handle_event(index, event),
             }
@@ -211,15 +212,15 @@ impl HybridFleet {
     }
 
     /// Samples the ages, in T, of all entries in the tables of the complete hosts.
-    pub fn sample_ages(&self, survey: &mut HostTableSurvey) {
-        let live_ids = self.ring.ids.iter().copied().map(|id| (id, false)).collect();
-        survey.sample_pairs(&self.fleet, self.ring.interval, &live_ids, self.fleet.live_hosts());
+    pub fn sample_report_ages(&self, survey: &mut HostTableStatistics) {
+        let live_ids = self.topology.ids.iter().copied().map(|id| (id, false)).collect();
+        survey.sample_host_pairs(&self.fleet, self.topology.interval, &live_ids, self.fleet.live_hosts());
     }
 
     /// The total traffic of the complete hosts.
     #[must_use]
     pub fn traffic(&self) -> HostTraffic {
-        (0..self.ring.fully_simulated_count)
+        (0..self.topology.fully_simulated_count)
             .map(|host| self.fleet.traffic(host))
             .fold(HostTraffic::default(), |sum, traffic| sum.plus(&traffic))
     }
@@ -240,13 +241,13 @@ impl HybridFleet {
     }
 
     fn handle_event(&mut self, index: usize, event: SimEvent) {
-        let (generators, world, ring) = (&mut self.generators, &mut self.fleet.world, &mut self.ring);
+        let (generators, world, topology) = (&mut self.generators, &mut self.fleet.world, &mut self.topology);
         match event {
             SimEvent::Arrival { from, to, bytes } => {
                 let generator = &mut generators[index];
-                match generator.session.open(world.now, from, &bytes) {
+                match generator.session.decrypt_incoming(world.now, from, &bytes) {
                     Ok(DecryptedDatagram::Message { sender, message }) => {
-                        generator.receive(world, ring, &sender, message)
+                        generator.handle_message(world, topology, &sender, message)
                     }
                     Ok(DecryptedDatagram::Hello { reply }) => world.send(generator.number, "welcome", to, from, reply),
                     Ok(DecryptedDatagram::Welcome { .. }) | Err(_) => {}
@@ -257,9 +258,9 @@ impl HybridFleet {
                     generators[index].scheduled_at = None;
                 }
                 if generators[index].next_report_at <= world.now {
-                    publish_report(generators, index, world, ring);
+                    publish_report(generators, index, world, topology);
                 }
-                generators[index].run(world, ring);
+                generators[index].run(world, topology);
             }
             SimEvent::PortUnreachable { .. } | SimEvent::Start | SimEvent::ClockJump | SimEvent::SetLoad(_) => {}
         }
@@ -267,57 +268,67 @@ impl HybridFleet {
 }
 
 /// Sends a generator's report directly to complete relays, and queues it at the others.
-fn publish_report(generators: &mut [TrafficGenerator], index: usize, world: &mut World, ring: &mut RingIndex) {
+fn publish_report(
+    generators: &mut [TrafficGenerator],
+    index: usize,
+    world: &mut World,
+    topology: &mut ClusterTopology,
+) {
     let number = generators[index].number;
-    let (latest, created_at) = &mut ring.generated_reports[index];
+    let (latest, created_at) = &mut topology.generated_reports[index];
     *latest = Report { version: latest.version.next().unwrap_or_default(), ..latest.clone() };
     *created_at = world.now;
     let id = latest.id;
     let record = Aged { age: Age::default(), value: Record::Report(latest.clone()) };
-    generators[index].next_report_at = world.now.after(world.rng.jitter(ring.interval, 5));
-    let local_group = ring.group_index_by_host.get(&number).copied();
-    for group in 0..ring.groups.len() {
+    generators[index].next_report_at = world.now.after(world.rng.jitter(topology.interval, 5));
+    let local_group = topology.group_index_by_host.get(&number).copied();
+    for group in 0..topology.groups.len() {
         let relay = match local_group == Some(group) {
             true => number,
             false => generators[index].relays[group],
         };
-        match relay.checked_sub(ring.fully_simulated_count) {
-            Some(relay) => generators[relay].enqueue(world, ring, id),
+        match relay.checked_sub(topology.fully_simulated_count) {
+            Some(relay) => generators[relay].queue_report_for_relay(world, topology, id),
             None => {
                 let message = Message::Handover {
-                    bits: ring.prefix_bits,
+                    bits: topology.prefix_bits,
                     urgency: Urgency::Routine,
                     records: vec![record.clone()],
                 };
-                generators[index].send(world, Destination::Member(ring.ids[relay]), &message);
+                generators[index].send(world, Destination::Member(topology.ids[relay]), &message);
             }
         }
     }
 }
 
 impl TrafficGenerator {
-    fn enqueue(&mut self, world: &mut World, ring: &RingIndex, id: NodeId) {
+    fn queue_report_for_relay(&mut self, world: &mut World, topology: &ClusterTopology, id: NodeId) {
         self.queue.push(id);
-        if self.next_bundle_at.is_none() {
-            self.next_bundle_at = Some(world.now.after(ring.interval / BATCH_DELAY_DIVISOR));
+        if self.next_batch_at.is_none() {
+            self.next_batch_at = Some(world.now.after(topology.interval / BATCH_DELAY_DIVISOR));
             self.schedule(world);
         }
     }
 
-    fn run(&mut self, world: &mut World, ring: &RingIndex) {
-        if self.next_bundle_at.is_some_and(|deadline| deadline <= world.now) {
-            self.next_bundle_at = None;
+    fn run(&mut self, world: &mut World, topology: &ClusterTopology) {
+        if self.next_batch_at.is_some_and(|deadline| deadline <= world.now) {
+            self.next_batch_at = None;
             let mut ids = std::mem::take(&mut self.queue);
-            ids.push(ring.ids[self.number]);
+            ids.push(topology.ids[self.number]);
             ids.sort_unstable();
             ids.dedup();
-            let records: Vec<Aged<Record>> = ids.iter().filter_map(|id| ring.latest_report(world.now, *id)).collect();
-            let fully_simulated_hosts = ring
+            let records: Vec<Aged<Record>> =
+                ids.iter().filter_map(|id| topology.latest_report(world.now, *id)).collect();
+            let fully_simulated_hosts = topology
                 .group_index_by_host
                 .get(&self.number)
-                .map(|group| ring.groups[*group].fully_simulated_hosts.clone());
+                .map(|group| topology.groups[*group].fully_simulated_hosts.clone());
             for host in fully_simulated_hosts.unwrap_or_default() {
-                self.send(world, Destination::Member(ring.ids[host]), &Message::Bundle { records: records.clone() });
+                self.send(
+                    world,
+                    Destination::Member(topology.ids[host]),
+                    &Message::Bundle { records: records.clone() },
+                );
             }
         }
         if self.next_heartbeat_at <= world.now && !self.fully_simulated_watchers.is_empty() {
@@ -331,7 +342,7 @@ impl TrafficGenerator {
 
     fn schedule(&mut self, world: &mut World) {
         let heartbeat = (!self.fully_simulated_watchers.is_empty()).then_some(self.next_heartbeat_at);
-        let deadline = [self.next_bundle_at, heartbeat].into_iter().flatten().fold(self.next_report_at, Timestamp::min);
+        let deadline = [self.next_batch_at, heartbeat].into_iter().flatten().fold(self.next_report_at, Timestamp::min);
         let deadline = deadline.max(world.now);
         if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
             self.scheduled_at = Some(deadline);
@@ -339,7 +350,7 @@ impl TrafficGenerator {
         }
     }
 
-    fn receive(&mut self, world: &mut World, ring: &mut RingIndex, sender: &Sender, message: Message) {
+    fn handle_message(&mut self, world: &mut World, topology: &mut ClusterTopology, sender: &Sender, message: Message) {
         let Some(id) = sender.member else { return };
         let to = Destination::Member(id);
         match message {
@@ -349,8 +360,8 @@ impl TrafficGenerator {
                         && report.id == id
                     {
                         let created_at = world.now.before(age.as_duration());
-                        ring.received_reports.insert(id, (report, created_at));
-                        self.enqueue(world, ring, id);
+                        topology.received_reports.insert(id, (report, created_at));
+                        self.queue_report_for_relay(world, topology, id);
                     }
                 }
             }
@@ -361,10 +372,10 @@ impl TrafficGenerator {
             }
             Message::Look { known } => {
                 let newer = known.iter().filter_map(|known| {
-                    let latest_report = ring.latest_report(world.now, known.id)?;
+                    let latest_report = topology.latest_report(world.now, known.id)?;
                     // A very recent report has not reached every host yet.
-                    let has_spread = latest_report.age.as_duration() > ring.interval / 2;
-                    (latest_report.value.version() > known.version && has_spread).then_some(latest_report)
+                    let has_reached_all_hosts = latest_report.age.as_duration() > topology.interval / 2;
+                    (latest_report.value.version() > known.version && has_reached_all_hosts).then_some(latest_report)
                 });
                 let records: Vec<Aged<Record>> = newer.collect();
                 if !records.is_empty() {
@@ -398,7 +409,7 @@ impl TrafficGenerator {
     }
 }
 
-impl RingIndex {
+impl ClusterTopology {
     fn form_groups(&mut self) {
         let mut by_prefix: BTreeMap<u64, Group> = BTreeMap::new();
         for (number, id) in self.ids.iter().enumerate() {

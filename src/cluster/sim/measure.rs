@@ -14,17 +14,17 @@ use super::neighbours::ArpLookupCounts;
 use super::network::HostTraffic;
 
 /// Ages are counted in hundredths of T up to this limit. Older ones are clamped.
-const AGE_HISTOGRAM_BUCKET_MAX: usize = 2_000;
+const LAST_AGE_BUCKET_INDEX: usize = 2_000;
 
 /// The results of sampling host tables. Each sample is a pair of live hosts: an observer and its subject.
 #[derive(Clone, Debug)]
-pub struct HostTableSurvey {
+pub struct HostTableStatistics {
     /// The number of pairs sampled.
-    pub samples: u64,
+    pub sampled_pair_count: u64,
     /// Pairs in which a live host other than a collector was not available.
-    pub missing: u64,
+    pub unavailable_pair_count: u64,
     /// Pairs in which the entry was there and was dead or left.
-    pub dead: u64,
+    pub dead_pair_count: u64,
     /// Pairs by age, in hundredths of T.
     age_histogram: Vec<u64>,
 }
@@ -54,35 +54,40 @@ impl AvailabilityCache {
     }
 }
 
-impl Default for HostTableSurvey {
+impl Default for HostTableStatistics {
     fn default() -> Self {
-        Self { samples: 0, missing: 0, dead: 0, age_histogram: vec![0; AGE_HISTOGRAM_BUCKET_MAX + 1] }
+        Self {
+            sampled_pair_count: 0,
+            unavailable_pair_count: 0,
+            dead_pair_count: 0,
+            age_histogram: vec![0; LAST_AGE_BUCKET_INDEX + 1],
+        }
     }
 }
 
-impl HostTableSurvey {
+impl HostTableStatistics {
     /// Samples every pair of the fleet's live hosts. Ages are counted in units of `interval`.
-    pub fn sample(&mut self, fleet: &Fleet, interval: Duration) {
+    pub fn sample_all_host_pairs(&mut self, fleet: &Fleet, interval: Duration) {
         self.sample_from_observers(fleet, interval, usize::MAX);
     }
 
     /// Samples the tables of at most about `max_observers` hosts.
     pub(super) fn sample_from_observers(&mut self, fleet: &Fleet, interval: Duration, max_observers: usize) {
         let live_hosts: BTreeMap<NodeId, bool> =
-            fleet.live_hosts().map(|host| (fleet.id(host), fleet.is_collector(host))).collect();
-        let step = (live_hosts.len() / max_observers).max(1);
-        self.sample_pairs(fleet, interval, &live_hosts, fleet.live_hosts().step_by(step));
+            fleet.live_hosts().map(|host| (fleet.id(host), fleet.is_monitor_only(host))).collect();
+        let observer_stride = (live_hosts.len() / max_observers).max(1);
+        self.sample_host_pairs(fleet, interval, &live_hosts, fleet.live_hosts().step_by(observer_stride));
     }
 
-    /// Like [`HostTableSurvey::sample`], for these hosts. The flag marks a collector.
-    pub(super) fn sample_pairs(
+    /// Like [`HostTableStatistics::sample_all_host_pairs`], for these hosts. The flag marks a collector.
+    pub(super) fn sample_host_pairs(
         &mut self,
         fleet: &Fleet,
         interval: Duration,
         live_hosts: &BTreeMap<NodeId, bool>,
         observers: impl Iterator<Item = usize>,
     ) {
-        let unit = (interval.as_millis() / 10).max(1) as f64 / 100.0;
+        let age_bucket_width = (interval.as_millis() / 10).max(1) as f64 / 100.0;
         let mut availability = AvailabilityCache::default();
         for host in observers {
             let local_id = fleet.id(host);
@@ -90,25 +95,26 @@ impl HostTableSurvey {
             let (now, rows) = fleet.rows(host);
             for row in rows {
                 let id = row.card.id;
-                let Some(collector) = live_hosts.get(&id).filter(|_| id != local_id) else { continue };
+                let Some(is_monitor_only_host) = live_hosts.get(&id).filter(|_| id != local_id) else { continue };
                 listed_count += 1;
-                let age = (f64::from(Age::between(now, row.measured).as_hundredths()) / unit).ceil() as usize;
-                self.age_histogram[age.min(AGE_HISTOGRAM_BUCKET_MAX)] += 1;
-                self.missing += u64::from(!availability.is_available(&row) && !collector);
-                self.dead += u64::from(matches!(row.state, HostState::Dead | HostState::Left));
+                let age =
+                    (f64::from(Age::between(now, row.measured).as_hundredths()) / age_bucket_width).ceil() as usize;
+                self.age_histogram[age.min(LAST_AGE_BUCKET_INDEX)] += 1;
+                self.unavailable_pair_count += u64::from(!availability.is_available(&row) && !is_monitor_only_host);
+                self.dead_pair_count += u64::from(matches!(row.state, HostState::Dead | HostState::Left));
             }
             let peer_count = live_hosts.len() as u64 - 1;
-            self.samples += peer_count;
-            self.missing += peer_count - listed_count;
+            self.sampled_pair_count += peer_count;
+            self.unavailable_pair_count += peer_count - listed_count;
         }
     }
 
     /// Records one pair of a model, with the age of its data in T.
-    pub(super) fn record(&mut self, age: Option<f64>) {
-        self.samples += 1;
+    pub(super) fn record_data_age(&mut self, age: Option<f64>) {
+        self.sampled_pair_count += 1;
         match age {
-            Some(age) => self.age_histogram[((age * 100.0).ceil() as usize).min(AGE_HISTOGRAM_BUCKET_MAX)] += 1,
-            None => self.missing += 1,
+            Some(age) => self.age_histogram[((age * 100.0).ceil() as usize).min(LAST_AGE_BUCKET_INDEX)] += 1,
+            None => self.unavailable_pair_count += 1,
         }
     }
 
@@ -142,7 +148,7 @@ impl HostTableSurvey {
             cumulative += count;
             cumulative >= rank
         });
-        age.unwrap_or(AGE_HISTOGRAM_BUCKET_MAX) as f64 / 100.0
+        age.unwrap_or(LAST_AGE_BUCKET_INDEX) as f64 / 100.0
     }
 
     fn age_sample_count(&self) -> u64 {
@@ -165,13 +171,13 @@ impl Fleet {
 
     /// The extra data that newer hosts send.
     #[must_use]
-    pub fn newer_version_payload() -> Body {
+    pub fn newer_protocol_payload() -> Body {
         Body(super::host::NEWER_VERSION_PAYLOAD.into())
     }
 
     /// The fact numbers of that data, in reports and in metadata records.
     #[must_use]
-    pub fn newer_version_fact_ids() -> [u32; 2] {
+    pub fn newer_protocol_fact_ids() -> [u32; 2] {
         [super::host::NEWER_VERSION_EXTENSION_ID, super::host::NEWER_VERSION_EXTENSION_ID + 1]
     }
 
@@ -191,13 +197,13 @@ impl Fleet {
 
     /// The id of the host with this address and port, assuming salt 0.
     #[must_use]
-    pub fn id_at_start(&self, host: usize) -> NodeId {
+    pub fn initial_host_id(&self, host: usize) -> NodeId {
         let address = self.hosts[host].address;
         NodeId::derive(address.ip(), address.port(), 0)
     }
 
-    fn is_collector(&self, host: usize) -> bool {
-        self.hosts[host].config.collector
+    fn is_monitor_only(&self, host: usize) -> bool {
+        self.hosts[host].config.is_monitor_only
     }
 
     /// The table that a client of this host sees.
@@ -212,12 +218,12 @@ impl Fleet {
     fn rows(&self, host: usize) -> (Timestamp, Vec<Arc<Row>>) {
         let machine = &self.hosts[host];
         let now = machine.clock(self.world.now);
-        (now, machine.daemon.as_ref().map(|daemon| daemon.node().rows(now, &[])).unwrap_or_default())
+        (now, machine.daemon.as_ref().map(|daemon| daemon.node().host_table_rows(now, &[])).unwrap_or_default())
     }
 
     /// The row that `observer` has for the host with this id.
     #[must_use]
-    pub fn view(&self, observer: usize, subject: NodeId) -> Option<HostView> {
+    pub fn host_as_seen_by(&self, observer: usize, subject: NodeId) -> Option<HostView> {
         let machine = &self.hosts[observer];
         let now = machine.clock(self.world.now);
         machine.daemon.as_ref()?.node().row(now, subject).map(|row| facts::host_view_from_row(&row, now))
@@ -225,7 +231,7 @@ impl Fleet {
 
     /// What `--status` shows of a host.
     #[must_use]
-    pub fn summary(&self, host: usize) -> Option<MembershipSummary> {
+    pub fn membership_summary(&self, host: usize) -> Option<MembershipSummary> {
         let machine = &self.hosts[host];
         Some(machine.daemon.as_ref()?.node().summary(machine.clock(self.world.now)))
     }
@@ -233,7 +239,7 @@ impl Fleet {
     /// Whether `observer` lists the host with this id as available.
     #[must_use]
     pub fn lists_as_available(&self, observer: usize, subject: NodeId) -> bool {
-        self.view(observer, subject).is_some_and(|view| view.is_available())
+        self.host_as_seen_by(observer, subject).is_some_and(|host_as_seen_by| host_as_seen_by.is_available())
     }
 
     /// The number of live hosts that list the host with this id as available.
@@ -252,16 +258,16 @@ impl Fleet {
     #[must_use]
     pub fn is_converged(&self) -> bool {
         let live_hosts: BTreeMap<NodeId, bool> =
-            self.live_hosts().map(|host| (self.id(host), self.is_collector(host))).collect();
+            self.live_hosts().map(|host| (self.id(host), self.is_monitor_only(host))).collect();
         let mut availability = AvailabilityCache::default();
         // The hosts that started last are the last to converge.
         self.live_hosts().collect::<Vec<_>>().into_iter().rev().all(|observer| {
-            let known = self.rows(observer).1.into_iter().filter(|row| match live_hosts.get(&row.card.id) {
+            let available_rows = self.rows(observer).1.into_iter().filter(|row| match live_hosts.get(&row.card.id) {
                 Some(true) => row.state.is_available(),
                 Some(false) => availability.is_available(row),
                 None => false,
             });
-            known.count() == live_hosts.len()
+            available_rows.count() == live_hosts.len()
         })
     }
 
@@ -311,8 +317,8 @@ impl Fleet {
 
     /// The rejected datagrams of all hosts, by reason.
     #[must_use]
-    pub fn rejects(&self) -> &BTreeMap<RejectReason, u64> {
-        &self.world.rejects
+    pub fn rejected_datagram_counts(&self) -> &BTreeMap<RejectReason, u64> {
+        &self.world.rejected_datagram_counts
     }
 
     /// The logged events, each with its time and host.
@@ -340,14 +346,17 @@ impl Fleet {
     /// The extra data that a newer host has received from another through relays: the versions of the report with an
     /// unknown fact and of the record of an unknown kind.
     #[must_use]
-    pub fn relayed_newer_version_data(&self, observer: usize, subject: NodeId) -> Option<[(Version, Body); 2]> {
-        let future_data = self.hosts[observer].newer_version_data.get(&subject)?.clone();
-        Some([future_data.report?, future_data.unknown?])
+    pub fn received_newer_protocol_data(&self, observer: usize, subject: NodeId) -> Option<[(Version, Body); 2]> {
+        let received_data = self.hosts[observer].newer_version_data.get(&subject)?.clone();
+        Some([received_data.report?, received_data.unknown?])
     }
 
     /// How many records of the unknown kind `observer` received directly from `subject`.
     #[must_use]
-    pub fn direct_unknown_record_count(&self, observer: usize, subject: NodeId) -> u32 {
-        self.hosts[observer].newer_version_data.get(&subject).map_or(0, |future_data| future_data.direct_record_count)
+    pub fn unrelayed_unknown_record_count(&self, observer: usize, subject: NodeId) -> u32 {
+        self.hosts[observer]
+            .newer_version_data
+            .get(&subject)
+            .map_or(0, |received_data| received_data.direct_record_count)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! [`Fleet`] runs any number of hosts in one thread in virtual time, each with the daemon's
 //! [`crate::cluster::membership::Membership`]. A run depends only on its seed, so failures can be replayed and identical runs have
-//! the same [`Fleet::fingerprint`].
+//! the same [`Fleet::simulation_fingerprint`].
 //!
 //! ```
 //! use std::time::Duration;
@@ -45,8 +45,8 @@ pub use attacker::Datagram;
 pub use faults::VmSnapshot;
 pub use fleet::Fleet;
 pub use hybrid_fleet::HybridFleet;
-pub use measure::HostTableSurvey;
+pub use measure::HostTableStatistics;
 pub use neighbours::ArpLookupCounts;
 pub use network::{FRAMING_BYTES, HostTraffic};
-pub use rivals::{DATAGRAM_BYTES, ENCRYPTION_OVERHEAD_BYTES, REPORT_BYTES};
+pub use rivals::{DATAGRAM_BYTES_MAX, ENCRYPTION_OVERHEAD_BYTES, REPORT_BYTES};
 pub use scenario::{FULL_SIMULATION_HOSTS_MAX, Partition, Scenario, SimulationResults, SystemModel};

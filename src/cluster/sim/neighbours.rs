@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::model::Timestamp;
 
 /// `gc_thresh1`: with fewer entries none is ever dropped.
-const GC_MIN_ENTRIES: usize = 128;
+const GC_START_ENTRY_COUNT: usize = 128;
 
 /// `gc_thresh2`: above it, a new entry triggers garbage collection, at most once per [`EVICTION_AGE_MIN`].
 const GC_SOFT_LIMIT_ENTRIES: usize = 512;
@@ -22,23 +22,23 @@ const ENTRIES_MAX: usize = 1_024;
 const EVICTION_AGE_MIN: Duration = Duration::from_secs(5);
 
 /// Half of `base_reachable_time`: how often the kernel scans for stale entries.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
+const STALE_SCAN_INTERVAL: Duration = Duration::from_secs(15);
 
 /// `gc_stale_time`: an entry is stale after this long without use.
 const STALE_ENTRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `base_reachable_time`: after this, an entry is revalidated by unicast.
-const REACHABLE_TIME: Duration = Duration::from_secs(30);
+const REVALIDATION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Counts of neighbour lookups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct ArpLookupCounts {
     /// Broadcast requests.
-    pub broadcasts: u64,
+    pub broadcast_requests: u64,
     /// Unicast requests.
-    pub probes: u64,
+    pub unicast_requests: u64,
     /// Datagrams that the kernel did not send since its table was full of young entries ("neighbour table overflow").
-    pub overflows: u64,
+    pub table_overflows: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,8 +52,8 @@ struct Neighbour {
 #[derive(Clone, Debug, Default)]
 pub(super) struct NeighbourTable {
     entries: BTreeMap<usize, Neighbour>,
-    swept_at: Timestamp,
-    flushed_at: Timestamp,
+    last_stale_scan_time: Timestamp,
+    last_forced_gc_time: Timestamp,
     pub arp_lookup_counts: ArpLookupCounts,
     /// The destinations since the last reset.
     pub destinations: BTreeSet<usize>,
@@ -66,22 +66,22 @@ impl NeighbourTable {
 
     /// Records a send to `to` and returns whether the table has room for it. `remote_table` is that host's table, which
     /// learns of this host from a request.
-    pub fn send(&mut self, now: Timestamp, sender: usize, to: usize, remote_table: &mut Self) -> bool {
+    pub fn resolve_for_send(&mut self, now: Timestamp, sender: usize, to: usize, remote_table: &mut Self) -> bool {
         self.destinations.insert(to);
-        self.sweep(now);
+        self.remove_stale_entries(now);
         match self.entries.get_mut(&to) {
-            Some(entry) if now.since(entry.confirmed_at) < REACHABLE_TIME => entry.used_at = now,
+            Some(entry) if now.since(entry.confirmed_at) < REVALIDATION_INTERVAL => entry.used_at = now,
             Some(entry) => {
                 (entry.used_at, entry.confirmed_at) = (now, now);
-                self.arp_lookup_counts.probes += 1;
+                self.arp_lookup_counts.unicast_requests += 1;
                 remote_table.try_add_neighbour(now, sender);
             }
             None => {
                 if !self.try_add_neighbour(now, to) {
-                    self.arp_lookup_counts.overflows += 1;
+                    self.arp_lookup_counts.table_overflows += 1;
                     return false;
                 }
-                self.arp_lookup_counts.broadcasts += 1;
+                self.arp_lookup_counts.broadcast_requests += 1;
                 remote_table.try_add_neighbour(now, sender);
             }
         }
@@ -94,10 +94,11 @@ impl NeighbourTable {
             entry.confirmed_at = now;
             return true;
         }
-        self.sweep(now);
-        let needs_gc = self.entries.len() >= GC_SOFT_LIMIT_ENTRIES && now.since(self.flushed_at) > EVICTION_AGE_MIN;
+        self.remove_stale_entries(now);
+        let needs_gc =
+            self.entries.len() >= GC_SOFT_LIMIT_ENTRIES && now.since(self.last_forced_gc_time) > EVICTION_AGE_MIN;
         if needs_gc || self.entries.len() >= ENTRIES_MAX {
-            self.flushed_at = now;
+            self.last_forced_gc_time = now;
             let mut evictable: Vec<(Timestamp, usize)> = self
                 .entries
                 .iter()
@@ -105,8 +106,8 @@ impl NeighbourTable {
                 .map(|(id, entry)| (entry.used_at, *id))
                 .collect();
             evictable.sort_unstable();
-            let surplus = self.entries.len() + 1 - GC_SOFT_LIMIT_ENTRIES;
-            evictable.iter().take(surplus).for_each(|(_, id)| {
+            let excess_entry_count = self.entries.len() + 1 - GC_SOFT_LIMIT_ENTRIES;
+            evictable.iter().take(excess_entry_count).for_each(|(_, id)| {
                 self.entries.remove(id);
             });
         }
@@ -117,10 +118,10 @@ impl NeighbourTable {
         has_room
     }
 
-    fn sweep(&mut self, now: Timestamp) {
-        if now.since(self.swept_at) >= SWEEP_INTERVAL {
-            self.swept_at = now;
-            if self.entries.len() >= GC_MIN_ENTRIES {
+    fn remove_stale_entries(&mut self, now: Timestamp) {
+        if now.since(self.last_stale_scan_time) >= STALE_SCAN_INTERVAL {
+            self.last_stale_scan_time = now;
+            if self.entries.len() >= GC_START_ENTRY_COUNT {
                 self.entries.retain(|_, entry| now.since(entry.used_at) <= STALE_ENTRY_TIMEOUT);
             }
         }
@@ -133,19 +134,19 @@ mod tests {
 
     /// Host 0 sends to this many hosts, starting at second `start`, and resolves them.
     fn count_broadcasts(local_table: &mut NeighbourTable, targets: std::ops::Range<usize>, start: u64) -> u64 {
-        let before = local_table.arp_lookup_counts.broadcasts;
+        let before = local_table.arp_lookup_counts.broadcast_requests;
         let now = Timestamp::ZERO.after(Duration::from_secs(start));
         targets.for_each(|to| {
-            local_table.send(now, 0, to, &mut NeighbourTable::default());
+            local_table.resolve_for_send(now, 0, to, &mut NeighbourTable::default());
         });
-        local_table.arp_lookup_counts.broadcasts - before
+        local_table.arp_lookup_counts.broadcast_requests - before
     }
 
     #[test]
     fn stale_arp_entries_expire_only_in_large_tables() {
         let mut small_table = NeighbourTable::default();
         assert_eq!([0, 100, 1_000].map(|start| count_broadcasts(&mut small_table, 1..101, start)), [100, 0, 0]);
-        assert_eq!(small_table.arp_lookup_counts.probes, 200);
+        assert_eq!(small_table.arp_lookup_counts.unicast_requests, 200);
         let mut large_table = NeighbourTable::default();
         assert_eq!([0, 50, 130].map(|start| count_broadcasts(&mut large_table, 1..201, start)), [200, 0, 200]);
     }
@@ -154,7 +155,7 @@ mod tests {
     fn full_arp_table_overflows_until_entries_are_evictable() {
         let mut table = NeighbourTable::default();
         assert_eq!(count_broadcasts(&mut table, 1..1_101, 0), 1_024);
-        assert_eq!(table.arp_lookup_counts.overflows, 76);
+        assert_eq!(table.arp_lookup_counts.table_overflows, 76);
         assert_eq!(count_broadcasts(&mut table, 1_025..1_101, 6), 76);
         assert!(table.len() <= 600, "{}", table.len());
     }
@@ -162,10 +163,14 @@ mod tests {
     #[test]
     fn arp_request_adds_requester_to_target_table() {
         let (mut local_table, mut remote_table) = (NeighbourTable::default(), NeighbourTable::default());
-        local_table.send(Timestamp::ZERO, 0, 1, &mut remote_table);
-        remote_table.send(Timestamp::ZERO, 1, 0, &mut local_table);
+        local_table.resolve_for_send(Timestamp::ZERO, 0, 1, &mut remote_table);
+        remote_table.resolve_for_send(Timestamp::ZERO, 1, 0, &mut local_table);
         assert_eq!(
-            (local_table.arp_lookup_counts.broadcasts, remote_table.arp_lookup_counts.broadcasts, remote_table.len()),
+            (
+                local_table.arp_lookup_counts.broadcast_requests,
+                remote_table.arp_lookup_counts.broadcast_requests,
+                remote_table.len()
+            ),
             (1, 0, 1)
         );
     }

@@ -18,11 +18,11 @@ const REORDER_DELAY_MAX: Duration = Duration::from_millis(20);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct HostTraffic {
     /// Datagrams sent.
-    pub sent: u64,
+    pub sent_datagrams: u64,
     /// Their bytes, [`FRAMING_BYTES`] included.
     pub sent_bytes: u64,
     /// Datagrams that reached the socket.
-    pub received: u64,
+    pub received_datagrams: u64,
     /// Their bytes, [`FRAMING_BYTES`] included.
     pub received_bytes: u64,
 }
@@ -32,9 +32,9 @@ impl HostTraffic {
     #[must_use]
     pub fn plus(&self, other: &Self) -> Self {
         Self {
-            sent: self.sent + other.sent,
+            sent_datagrams: self.sent_datagrams + other.sent_datagrams,
             sent_bytes: self.sent_bytes + other.sent_bytes,
-            received: self.received + other.received,
+            received_datagrams: self.received_datagrams + other.received_datagrams,
             received_bytes: self.received_bytes + other.received_bytes,
         }
     }
@@ -43,9 +43,9 @@ impl HostTraffic {
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
-            sent: self.sent - earlier.sent,
+            sent_datagrams: self.sent_datagrams - earlier.sent_datagrams,
             sent_bytes: self.sent_bytes - earlier.sent_bytes,
-            received: self.received - earlier.received,
+            received_datagrams: self.received_datagrams - earlier.received_datagrams,
             received_bytes: self.received_bytes - earlier.received_bytes,
         }
     }
@@ -55,7 +55,7 @@ impl HostTraffic {
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     /// The range of the uniformly distributed delay.
-    pub delay: (Duration, Duration),
+    pub delay_range: (Duration, Duration),
     /// The percentages of lost, duplicated and reordered datagrams.
     pub loss_percent: u32,
     pub duplicate_percent: u32,
@@ -63,7 +63,7 @@ pub(super) struct Network {
     /// Additional loss, in percent, for traffic to and from these hosts.
     pub host_loss_percent: BTreeMap<usize, u32>,
     /// Partition numbers. A host reaches only the hosts with the same number.
-    pub partitions: Vec<u32>,
+    pub partition_by_host: Vec<u32>,
     /// One-way blocks, from the first host to the second.
     pub blocked_links: BTreeSet<(usize, usize)>,
     /// Hosts that receive nothing.
@@ -78,12 +78,12 @@ impl Network {
     /// A network without faults.
     pub fn new() -> Self {
         Self {
-            delay: (Duration::from_micros(100), Duration::from_micros(500)),
+            delay_range: (Duration::from_micros(100), Duration::from_micros(500)),
             loss_percent: 0,
             duplicate_percent: 0,
             reorder_percent: 0,
             host_loss_percent: BTreeMap::new(),
-            partitions: Vec::new(),
+            partition_by_host: Vec::new(),
             blocked_links: BTreeSet::new(),
             hosts_dropping_inbound: BTreeSet::new(),
             firewalled_hosts: BTreeSet::new(),
@@ -101,7 +101,7 @@ impl Network {
 
     /// The delay of each copy of a datagram. Empty if it is lost.
     pub fn delivery_delays(&self, rng: &mut SeededRng, from: usize, to: usize) -> [Option<Duration>; 2] {
-        let is_partitioned = self.partitions.get(from) != self.partitions.get(to);
+        let is_partitioned = self.partition_by_host.get(from) != self.partition_by_host.get(to);
         if is_partitioned || self.blocked_links.contains(&(from, to)) || self.hosts_dropping_inbound.contains(&to) {
             return [None, None];
         }
@@ -117,7 +117,7 @@ impl Network {
     }
 
     fn random_delay(&self, rng: &mut SeededRng) -> Duration {
-        let (min, max) = self.delay;
+        let (min, max) = self.delay_range;
         let reorder_delay = if occurs_with_probability(rng, self.reorder_percent) {
             rng.duration_below(REORDER_DELAY_MAX)
         } else {

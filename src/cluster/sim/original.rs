@@ -21,26 +21,30 @@ pub enum PeerSelection {
 #[derive(Clone, Debug)]
 pub struct ReportTimeTable {
     created_at: Vec<f32>,
-    sent_to: Vec<bool>,
+    has_sent_to_host: Vec<bool>,
     /// In the order in which they became known.
-    known: Vec<u32>,
+    known_host_ids: Vec<u32>,
 }
 
 impl ReportTimeTable {
     pub fn new(count: usize) -> Self {
-        Self { created_at: vec![f32::NEG_INFINITY; count], sent_to: vec![false; count], known: Vec::new() }
+        Self {
+            created_at: vec![f32::NEG_INFINITY; count],
+            has_sent_to_host: vec![false; count],
+            known_host_ids: Vec::new(),
+        }
     }
 
     pub fn record_report(&mut self, id: usize, created_at: f32) {
         if !self.created_at[id].is_finite() {
-            self.known.push(id as u32);
+            self.known_host_ids.push(id as u32);
         }
         self.created_at[id] = self.created_at[id].max(created_at);
     }
 
     /// All entries, as host and creation time.
     pub fn entries(&self) -> impl Iterator<Item = (usize, f32)> + '_ {
-        self.known.iter().map(|id| (*id as usize, self.created_at[*id as usize]))
+        self.known_host_ids.iter().map(|id| (*id as usize, self.created_at[*id as usize]))
     }
 
     pub fn created_at(&self, id: usize) -> Option<f32> {
@@ -48,7 +52,7 @@ impl ReportTimeTable {
     }
 
     pub fn mark_sent(&mut self, to: usize) {
-        self.sent_to[to] = true;
+        self.has_sent_to_host[to] = true;
     }
 
     /// Whether an entry created at that time has expired.
@@ -58,34 +62,39 @@ impl ReportTimeTable {
 
     pub fn remove_expired(&mut self, now: f32) {
         let created_at = &mut self.created_at;
-        let sent_to = &mut self.sent_to;
-        self.known.retain(|id| {
+        let has_sent_to_host = &mut self.has_sent_to_host;
+        self.known_host_ids.retain(|id| {
             let is_expired = Self::is_expired(created_at[*id as usize], now);
             if is_expired {
                 created_at[*id as usize] = f32::NEG_INFINITY;
-                sent_to[*id as usize] = false;
+                has_sent_to_host[*id as usize] = false;
             }
             !is_expired
         });
     }
 
-    pub fn pick_peers(&self, local_index: usize, selection: PeerSelection, rng: &mut SeededRng) -> Vec<usize> {
+    pub fn choose_gossip_targets(
+        &self,
+        local_index: usize,
+        selection: PeerSelection,
+        rng: &mut SeededRng,
+    ) -> Vec<usize> {
         let mut peers = Vec::with_capacity(FANOUT);
-        let add = |peers: &mut Vec<usize>, id: Option<u32>| {
+        let add_peer = |peers: &mut Vec<usize>, id: Option<u32>| {
             if let Some(id) = id.map(|id| id as usize).filter(|id| *id != local_index && !peers.contains(id)) {
                 peers.push(id);
             }
         };
         if selection == PeerSelection::Heuristic {
-            let others = || self.known.iter().copied().filter(|id| *id as usize != local_index);
-            add(&mut peers, others().rev().find(|id| !self.sent_to[*id as usize]));
-            let stalest = others()
+            let others = || self.known_host_ids.iter().copied().filter(|id| *id as usize != local_index);
+            add_peer(&mut peers, others().rev().find(|id| !self.has_sent_to_host[*id as usize]));
+            let oldest_report_host = others()
                 .min_by(|left, right| self.created_at[*left as usize].total_cmp(&self.created_at[*right as usize]));
-            add(&mut peers, stalest);
+            add_peer(&mut peers, oldest_report_host);
         }
         for _ in 0..8 * FANOUT {
             if peers.len() < FANOUT {
-                add(&mut peers, rng.choose(&self.known).copied());
+                add_peer(&mut peers, rng.choose(&self.known_host_ids).copied());
             }
         }
         peers

@@ -3,11 +3,11 @@
 use crate::cluster::sim::SimulationResults;
 
 /// Size and margins of one chart.
-const WIDTH: f64 = 300.0;
-const HEIGHT: f64 = 180.0;
+const CHART_WIDTH: f64 = 300.0;
+const CHART_HEIGHT: f64 = 180.0;
 const LEFT_MARGIN: f64 = 62.0;
 const TOP_MARGIN: f64 = 44.0;
-const PANEL_WIDTH: f64 = WIDTH + LEFT_MARGIN + 24.0;
+const PANEL_WIDTH: f64 = CHART_WIDTH + LEFT_MARGIN + 24.0;
 
 /// Colours that are safe for red-green colour blindness (Okabe and Ito, 2008).
 const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#8b949e"];
@@ -32,7 +32,7 @@ pub struct PlottedRun<'a> {
     pub seconds: f64,
     pub ages: &'a [f64],
     pub bytes: &'a [f64],
-    pub crash_seconds: Option<f64>,
+    pub crash_detection_seconds: Option<f64>,
     pub detection_curve: &'a [(f64, f64)],
 }
 
@@ -44,7 +44,7 @@ impl<'a> From<&'a SimulationResults> for PlottedRun<'a> {
             seconds,
             ages,
             bytes,
-            crash_seconds,
+            crash_seconds: crash_detection_seconds,
             offered: detection_curve,
             ..
         } = results;
@@ -54,7 +54,7 @@ impl<'a> From<&'a SimulationResults> for PlottedRun<'a> {
             seconds: *seconds,
             ages,
             bytes,
-            crash_seconds: *crash_seconds,
+            crash_detection_seconds: *crash_detection_seconds,
             detection_curve,
         }
     }
@@ -76,7 +76,7 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
         run.bytes.iter().enumerate().map(|(index, bytes)| ((index + 1) as f64 * step, *bytes)).collect()
     };
     // Scale to the systems that detect the crash, or the others would compress their curves.
-    let slowest_detection = runs.iter().filter_map(|run| run.crash_seconds).fold(0.0, f64::max);
+    let slowest_detection = runs.iter().filter_map(|run| run.crash_detection_seconds).fold(0.0, f64::max);
     let x_limit = if slowest_detection > 0.0 { 1.2 * slowest_detection } else { f64::INFINITY };
     let detection_curve = |run: &PlottedRun<'_>| {
         let points = run.detection_curve.iter().take_while(|(seconds, _)| *seconds <= x_limit);
@@ -117,20 +117,20 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {} {}\" font-family=\"sans-serif\" font-size=\"12\">\n\
          <g fill=\"#6e7781\">\n{legend}{panels}</g></svg>\n",
         3.0 * PANEL_WIDTH,
-        TOP_MARGIN + HEIGHT + 40.0
+        TOP_MARGIN + CHART_HEIGHT + 40.0
     )
 }
 
 fn render_chart(chart: &Chart<'_>, left: f64) -> String {
     let points = || chart.series.iter().flatten();
     let max_of = |coordinate: fn(&(f64, f64)) -> f64| points().map(coordinate).fold(0.0, f64::max);
-    let (x_max, y_max) = (round_up(max_of(|point| point.0)), round_up(max_of(|point| point.1)));
-    let x = |value: f64| left + LEFT_MARGIN + WIDTH * value / x_max;
-    let y = |value: f64| TOP_MARGIN + HEIGHT * (1.0 - value / y_max);
+    let (x_max, y_max) = (round_up_axis_limit(max_of(|point| point.0)), round_up_axis_limit(max_of(|point| point.1)));
+    let x = |value: f64| left + LEFT_MARGIN + CHART_WIDTH * value / x_max;
+    let y = |value: f64| TOP_MARGIN + CHART_HEIGHT * (1.0 - value / y_max);
     let text = |x: f64, y: f64, anchor: &str, text: &str| {
         format!("<text x=\"{x:.0}\" y=\"{y:.0}\" text-anchor=\"{anchor}\">{text}</text>\n")
     };
-    let (bottom, right) = (TOP_MARGIN + HEIGHT, left + LEFT_MARGIN + WIDTH);
+    let (bottom, right) = (TOP_MARGIN + CHART_HEIGHT, left + LEFT_MARGIN + CHART_WIDTH);
     let mut svg = format!(
         "<path fill=\"none\" stroke=\"#8b949e\" d=\"M{:.0} {TOP_MARGIN:.0} V{bottom:.0} H{right:.0}\"/>\n",
         left + LEFT_MARGIN
@@ -145,7 +145,7 @@ fn render_chart(chart: &Chart<'_>, left: f64) -> String {
         );
         svg += &text(x(x_max * fraction), bottom + 16.0, "middle", &format!("{}", x_max * fraction));
     }
-    svg += &text(left + LEFT_MARGIN + WIDTH / 4.0, bottom + 32.0, "middle", chart.x_label);
+    svg += &text(left + LEFT_MARGIN + CHART_WIDTH / 4.0, bottom + 32.0, "middle", chart.x_label);
     for (line, colour) in chart.series.iter().zip(COLOURS.iter().cycle()).filter(|(line, _)| !line.is_empty()) {
         let path: Vec<String> =
             line.iter().map(|(x_value, y_value)| format!("{:.1},{:.1}", x(*x_value), y(*y_value))).collect();
@@ -158,7 +158,7 @@ fn render_chart(chart: &Chart<'_>, left: f64) -> String {
 }
 
 /// Rounds up to an axis limit, tolerating floating-point error.
-fn round_up(value: f64) -> f64 {
+fn round_up_axis_limit(value: f64) -> f64 {
     let mut power = 1.0;
     while value > 10.01 * power {
         power *= 10.0;

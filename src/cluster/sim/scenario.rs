@@ -9,17 +9,17 @@ use crate::model::SeededRng;
 
 use super::fleet::Fleet;
 use super::hybrid_fleet::HybridFleet;
-use super::measure::HostTableSurvey;
+use super::measure::HostTableStatistics;
 use super::network::{HostTraffic, Network};
 use super::original::PeerSelection;
-use super::rivals::BaselineProtocolLab;
+use super::rivals::BaselineSimulator;
 use super::rivals::paper::{PaperModelHost, PaperModelPeerSelection};
 use super::rivals::scuttlebutt::ScuttlebuttHost;
 use super::rivals::swim::SwimHost;
 
 /// Up to this size every host is simulated in full. Above it, a hundred are, and the rest are traffic generators.
 pub const FULL_SIMULATION_HOSTS_MAX: usize = 1_000;
-const HYBRID_FULLY_SIMULATED_HOSTS: usize = 100;
+const DETAILED_HOSTS_IN_LARGE_RUN: usize = 100;
 
 /// The CPU cost of sending or receiving a datagram, including the kernel: 100 real daemons at T = 5 s each used 0.18 %
 /// of a core for 15.6 a second (`cargo bench --bench lab`).
@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The simulated time between progress reports.
-const PROGRESS_STEP: Duration = Duration::from_millis(250);
+const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The usual time to detect a crash and a departure. Only used to estimate progress.
 const DETECTION_TIME_ESTIMATE: Duration = Duration::from_secs(6);
@@ -170,16 +170,16 @@ pub(super) trait SimulatedLab {
     /// The total traffic of the fully simulated hosts.
     fn traffic(&self) -> HostTraffic;
     /// Samples the tables of this many hosts.
-    fn sample_ages(&self, survey: &mut HostTableSurvey, max_observers: usize);
+    fn sample_data_ages(&self, statistics: &mut HostTableStatistics, max_observers: usize);
     fn crash(&mut self, host: usize);
     /// Shuts a host down gracefully. Returns false if the protocol has no departure message.
-    fn leave(&mut self, host: usize) -> bool;
+    fn shut_down_host(&mut self, host: usize) -> bool;
     fn start(&mut self, host: usize);
     /// Stalls a host's process until it is resumed.
-    fn stop(&mut self, host: usize);
-    fn resume(&mut self, host: usize);
+    fn stall_host(&mut self, host: usize);
+    fn resume_host(&mut self, host: usize);
     /// The pairs in which a live host lists one of these as available.
-    fn count_stale_available_rows(&self, absent_hosts: &[usize]) -> u64;
+    fn count_rows_still_available(&self, absent_hosts: &[usize]) -> u64;
     fn network(&mut self) -> &mut Network;
     /// The count so far, or `None` if it is not tracked.
     fn false_suspicions(&self) -> Option<u64>;
@@ -220,15 +220,15 @@ impl Scenario {
                 let prefix_bits = prefix_bits_for_host_count(hosts);
                 let mut hybrid = HybridFleet::new(
                     self.seed,
-                    HYBRID_FULLY_SIMULATED_HOSTS,
-                    hosts - HYBRID_FULLY_SIMULATED_HOSTS,
+                    DETAILED_HOSTS_IN_LARGE_RUN,
+                    hosts - DETAILED_HOSTS_IN_LARGE_RUN,
                     interval,
                     prefix_bits,
                 );
-                hybrid.network_mut().delay = self.delay;
+                hybrid.network_mut().delay_range = self.delay;
                 Box::new(hybrid)
             }
-            SystemModel::Paper => Box::new(BaselineProtocolLab::new(self, |index| {
+            SystemModel::Paper => Box::new(BaselineSimulator::new(self, |index| {
                 PaperModelHost::new(
                     index,
                     hosts,
@@ -236,14 +236,12 @@ impl Scenario {
                     PaperModelPeerSelection::AsPublished(PeerSelection::Heuristic),
                 )
             })),
-            SystemModel::Released => Box::new(BaselineProtocolLab::new(self, |index| {
+            SystemModel::Released => Box::new(BaselineSimulator::new(self, |index| {
                 PaperModelHost::new(index, hosts, interval, PaperModelPeerSelection::SameForAll)
             })),
-            SystemModel::Swim => {
-                Box::new(BaselineProtocolLab::new(self, |index| SwimHost::new(index, hosts, interval)))
-            }
+            SystemModel::Swim => Box::new(BaselineSimulator::new(self, |index| SwimHost::new(index, hosts, interval))),
             SystemModel::Scuttlebutt => {
-                Box::new(BaselineProtocolLab::new(self, |index| ScuttlebuttHost::new(index, hosts, interval)))
+                Box::new(BaselineSimulator::new(self, |index| ScuttlebuttHost::new(index, hosts, interval)))
             }
         }
     }
@@ -251,11 +249,11 @@ impl Scenario {
     /// Runs the scenario, reporting progress from 0 to 1 to `progress`.
     #[must_use]
     pub fn run(&self, mut progress: impl FnMut(f64)) -> SimulationResults {
-        let complete_count = if self.is_fully_simulated() { self.hosts } else { HYBRID_FULLY_SIMULATED_HOSTS };
+        let fully_simulated_count = if self.is_fully_simulated() { self.hosts } else { DETAILED_HOSTS_IN_LARGE_RUN };
         let warm_up = (self.interval * 3).max(Duration::from_secs(30));
-        let final_phase =
+        let final_phase_duration =
             if self.is_fully_simulated() { self.recovery_time() + DETECTION_TIME_ESTIMATE } else { Duration::ZERO };
-        let (planned, mut simulated) = (warm_up + self.duration + final_phase, Duration::ZERO);
+        let (planned, mut simulated) = (warm_up + self.duration + final_phase_duration, Duration::ZERO);
         progress(0.0);
         let mut on_advance = |duration: Duration| {
             simulated += duration;
@@ -270,7 +268,7 @@ impl Scenario {
         };
         simulation.advance(warm_up);
         simulation.cut_links();
-        let slow_hosts = simulation.pick_hosts(self.slow_host_fraction);
+        let slow_hosts = simulation.choose_random_hosts(self.slow_host_fraction);
         let (before, suspicion_counts) = (simulation.lab.traffic(), simulation.lab.false_suspicions());
         let step = if slow_hosts.is_empty() && self.partition.is_none() {
             (self.duration / STEPS_PER_RUN).clamp(STEP_DURATION_MIN, self.interval.max(STEP_DURATION_MIN))
@@ -278,25 +276,25 @@ impl Scenario {
             STEP_DURATION_MIN
         };
         let max_observers = (HOST_PAIRS_PER_SAMPLE / self.hosts).clamp(1, self.hosts);
-        let (mut survey, mut bytes, mut sent) = (HostTableSurvey::default(), Vec::new(), before.sent_bytes);
+        let (mut statistics, mut bytes, mut sent) = (HostTableStatistics::default(), Vec::new(), before.sent_bytes);
         let (mut elapsed, mut last_sampled) = (Duration::ZERO, Duration::ZERO);
         while elapsed < self.duration {
             simulation.inject_faults(elapsed, step, &slow_hosts);
             simulation.advance(step);
             elapsed += step;
             let total_sent = simulation.lab.traffic().sent_bytes;
-            bytes.push((total_sent - sent) as f64 / complete_count as f64 / step.as_secs_f64());
+            bytes.push((total_sent - sent) as f64 / fully_simulated_count as f64 / step.as_secs_f64());
             sent = total_sent;
             if elapsed - last_sampled >= self.interval / 4 {
                 last_sampled = elapsed;
-                simulation.lab.sample_ages(&mut survey, max_observers);
+                simulation.lab.sample_data_ages(&mut statistics, max_observers);
             }
         }
         let traffic = simulation.lab.traffic().since(&before);
         let seconds = elapsed.as_secs_f64();
-        let ages = survey.age_distribution(10);
+        let ages = statistics.age_distribution(10);
         let age = |age: f64| (!ages.is_empty()).then_some(age * self.interval.as_secs_f64());
-        let per_host_second = |number: u64| number as f64 / complete_count as f64 / seconds;
+        let to_rate_per_host = |number: u64| number as f64 / fully_simulated_count as f64 / seconds;
         let suspicion_counts =
             simulation.lab.false_suspicions().zip(suspicion_counts).filter(|_| self.crashes_per_hour == 0.0);
         let (crashed, crash_seconds, detection_curve) =
@@ -307,16 +305,16 @@ impl Scenario {
         SimulationResults {
             system: self.system,
             hosts: self.hosts,
-            whole_hosts: complete_count,
+            whole_hosts: fully_simulated_count,
             interval_seconds: self.interval.as_secs_f64(),
             seconds,
-            bytes_per_second: per_host_second(traffic.sent_bytes),
-            datagrams_per_second: per_host_second(traffic.sent),
-            cpu_percent: 2.0 * per_host_second(traffic.sent) * CPU_SECONDS_PER_DATAGRAM * 100.0,
-            age_mean_seconds: age(survey.mean_age()),
-            age_p99_seconds: age(survey.age_percentile(99.0)),
-            looks: survey.samples,
-            missing: survey.missing,
+            bytes_per_second: to_rate_per_host(traffic.sent_bytes),
+            datagrams_per_second: to_rate_per_host(traffic.sent_datagrams),
+            cpu_percent: 2.0 * to_rate_per_host(traffic.sent_datagrams) * CPU_SECONDS_PER_DATAGRAM * 100.0,
+            age_mean_seconds: age(statistics.mean_age()),
+            age_p99_seconds: age(statistics.age_percentile(99.0)),
+            looks: statistics.sampled_pair_count,
+            missing: statistics.unavailable_pair_count,
             crashed,
             crash_seconds,
             leave_seconds,
@@ -344,7 +342,7 @@ struct SimulatedRun<'a> {
 impl SimulatedRun<'_> {
     fn advance(&mut self, mut duration: Duration) {
         while !duration.is_zero() {
-            let step = duration.min(PROGRESS_STEP);
+            let step = duration.min(PROGRESS_REPORT_INTERVAL);
             self.lab.run(step);
             (self.on_advance)(step);
             duration -= step;
@@ -352,7 +350,7 @@ impl SimulatedRun<'_> {
     }
 
     /// Picks that share of all hosts.
-    fn pick_hosts(&mut self, share: f64) -> Vec<usize> {
+    fn choose_random_hosts(&mut self, share: f64) -> Vec<usize> {
         let mut hosts: Vec<usize> = (0..self.scenario.hosts).collect();
         self.rng.shuffle(&mut hosts);
         hosts.truncate((share * self.scenario.hosts as f64).round() as usize);
@@ -362,8 +360,8 @@ impl SimulatedRun<'_> {
     fn cut_links(&mut self) {
         let hosts = self.scenario.hosts;
         let pairs = (self.scenario.cut_link_fraction * (hosts * hosts.saturating_sub(1) / 2) as f64).round() as usize;
-        let blocked = |lab: &mut dyn SimulatedLab| lab.network().blocked_links.len() / 2;
-        while blocked(&mut *self.lab) < pairs {
+        let count_blocked_links = |lab: &mut dyn SimulatedLab| lab.network().blocked_links.len() / 2;
+        while count_blocked_links(&mut *self.lab) < pairs {
             let (first, second) = (self.rng.below(hosts), self.rng.below(hosts));
             if first != second {
                 self.lab.network().blocked_links.extend([(first, second), (second, first)]);
@@ -376,7 +374,7 @@ impl SimulatedRun<'_> {
         let Scenario { hosts, partition, crashes_per_hour, .. } = *self.scenario;
         if let Some(Partition { count, from, to }) = partition {
             let is_partitioned = (from..to).contains(&elapsed);
-            for (host, partition_id) in self.lab.network().partitions.iter_mut().enumerate() {
+            for (host, partition_id) in self.lab.network().partition_by_host.iter_mut().enumerate() {
                 *partition_id = u32::from(is_partitioned && host < count);
             }
         }
@@ -385,8 +383,8 @@ impl SimulatedRun<'_> {
         self.pending_restarts = still_down;
         due_restarts.into_iter().for_each(|(_, host)| self.lab.start(host));
         let crashes = crashes_per_hour * step.as_secs_f64() / 3_600.0;
-        let chance = self.rng.below(1_000_000) as f64 / 1e6;
-        for _ in 0..(crashes + chance) as usize {
+        let random_fraction = self.rng.below(1_000_000) as f64 / 1e6;
+        for _ in 0..(crashes + random_fraction) as usize {
             let host = self.rng.below(hosts);
             if self.pending_restarts.iter().all(|(_, down_host)| *down_host != host) {
                 self.lab.crash(host);
@@ -394,11 +392,11 @@ impl SimulatedRun<'_> {
             }
         }
         for host in slow_hosts {
-            self.lab.resume(*host);
+            self.lab.resume_host(*host);
             if self.rng.below(MEAN_STEPS_PER_STALL) == 0
                 && self.pending_restarts.iter().all(|(_, down_host)| down_host != host)
             {
-                self.lab.stop(*host);
+                self.lab.stall_host(*host);
             }
         }
     }
@@ -407,14 +405,14 @@ impl SimulatedRun<'_> {
     fn measure_detection_time(&mut self, absent_hosts: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
         let pairs = (absent_hosts.len() * (self.scenario.hosts - absent_hosts.len())).max(1) as f64;
         let (mut elapsed, mut detection_curve) = (Duration::ZERO, Vec::new());
-        if self.lab.count_stale_available_rows(absent_hosts) == 0 {
+        if self.lab.count_rows_still_available(absent_hosts) == 0 {
             // No host ever knew them.
             return (None, detection_curve);
         }
         while elapsed < DETECTION_TIMEOUT + self.scenario.interval * 6 {
             self.advance(POLL_INTERVAL);
             elapsed += POLL_INTERVAL;
-            let remaining = self.lab.count_stale_available_rows(absent_hosts);
+            let remaining = self.lab.count_rows_still_available(absent_hosts);
             detection_curve.push((elapsed.as_secs_f64(), remaining as f64 / pairs));
             if remaining == 0 {
                 return (Some(elapsed.as_secs_f64()), detection_curve);
@@ -427,11 +425,11 @@ impl SimulatedRun<'_> {
         let to_restart: Vec<usize> =
             std::mem::take(&mut self.pending_restarts).into_iter().map(|(_, host)| host).collect();
         to_restart.into_iter().for_each(|host| self.lab.start(host));
-        self.lab.network().partitions.fill(0);
-        (0..self.scenario.hosts).for_each(|host| self.lab.resume(host));
+        self.lab.network().partition_by_host.fill(0);
+        (0..self.scenario.hosts).for_each(|host| self.lab.resume_host(host));
         self.advance(self.scenario.recovery_time());
         let mut absent_hosts =
-            self.pick_hosts(self.scenario.crashed_host_fraction.max(1.0 / self.scenario.hosts as f64));
+            self.choose_random_hosts(self.scenario.crashed_host_fraction.max(1.0 / self.scenario.hosts as f64));
         // At least one host must remain to notice it.
         absent_hosts.truncate(self.scenario.hosts - 1);
         absent_hosts.iter().for_each(|host| self.lab.crash(*host));
@@ -443,7 +441,7 @@ impl SimulatedRun<'_> {
     fn measure_departure_detection(&mut self) -> Option<f64> {
         let live_host = (0..self.scenario.hosts)
             .find(|host| self.pending_restarts.iter().all(|(_, down_host)| down_host != host))?;
-        if self.scenario.hosts - self.pending_restarts.len() < 2 || !self.lab.leave(live_host) {
+        if self.scenario.hosts - self.pending_restarts.len() < 2 || !self.lab.shut_down_host(live_host) {
             return None;
         }
         self.measure_detection_time(&[live_host]).0
@@ -459,15 +457,15 @@ impl SimulatedLab for Fleet {
         self.total_traffic()
     }
 
-    fn sample_ages(&self, survey: &mut HostTableSurvey, max_observers: usize) {
-        survey.sample_from_observers(self, self.round_length(), max_observers);
+    fn sample_data_ages(&self, statistics: &mut HostTableStatistics, max_observers: usize) {
+        statistics.sample_from_observers(self, self.round_length(), max_observers);
     }
 
     fn crash(&mut self, host: usize) {
         Fleet::crash(self, host);
     }
 
-    fn leave(&mut self, host: usize) -> bool {
+    fn shut_down_host(&mut self, host: usize) -> bool {
         Fleet::leave(self, host);
         true
     }
@@ -476,16 +474,16 @@ impl SimulatedLab for Fleet {
         Fleet::start(self, host);
     }
 
-    fn stop(&mut self, host: usize) {
+    fn stall_host(&mut self, host: usize) {
         Fleet::stop_process(self, host);
     }
 
-    fn resume(&mut self, host: usize) {
+    fn resume_host(&mut self, host: usize) {
         Fleet::resume(self, host);
     }
 
-    fn count_stale_available_rows(&self, absent_hosts: &[usize]) -> u64 {
-        absent_hosts.iter().map(|host| self.count_observers_seeing_available(self.id_at_start(*host)) as u64).sum()
+    fn count_rows_still_available(&self, absent_hosts: &[usize]) -> u64 {
+        absent_hosts.iter().map(|host| self.count_observers_seeing_available(self.initial_host_id(*host)) as u64).sum()
     }
 
     fn network(&mut self) -> &mut Network {
@@ -497,7 +495,7 @@ impl SimulatedLab for Fleet {
     }
 
     fn fingerprint(&self) -> u64 {
-        Fleet::fingerprint(self)
+        Fleet::simulation_fingerprint(self)
     }
 }
 
@@ -511,23 +509,23 @@ impl SimulatedLab for HybridFleet {
         HybridFleet::traffic(self)
     }
 
-    fn sample_ages(&self, survey: &mut HostTableSurvey, _: usize) {
-        HybridFleet::sample_ages(self, survey);
+    fn sample_data_ages(&self, statistics: &mut HostTableStatistics, _: usize) {
+        HybridFleet::sample_report_ages(self, statistics);
     }
 
     fn crash(&mut self, _: usize) {}
 
-    fn leave(&mut self, _: usize) -> bool {
+    fn shut_down_host(&mut self, _: usize) -> bool {
         false
     }
 
     fn start(&mut self, _: usize) {}
 
-    fn stop(&mut self, _: usize) {}
+    fn stall_host(&mut self, _: usize) {}
 
-    fn resume(&mut self, _: usize) {}
+    fn resume_host(&mut self, _: usize) {}
 
-    fn count_stale_available_rows(&self, _: &[usize]) -> u64 {
+    fn count_rows_still_available(&self, _: &[usize]) -> u64 {
         0
     }
 
@@ -540,6 +538,6 @@ impl SimulatedLab for HybridFleet {
     }
 
     fn fingerprint(&self) -> u64 {
-        self.fleet().fingerprint()
+        self.fleet().simulation_fingerprint()
     }
 }

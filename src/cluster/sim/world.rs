@@ -48,7 +48,7 @@ pub(super) struct World {
     pub rng: SeededRng,
     pub network: Network,
     /// The hosts at each address. There are several if a machine was cloned with its address.
-    pub addresses: BTreeMap<IpAddr, Vec<usize>>,
+    pub hosts_by_address: BTreeMap<IpAddr, Vec<usize>>,
     pub traffic: Vec<HostTraffic>,
     /// Each host's neighbour table.
     pub neighbours: Vec<NeighbourTable>,
@@ -60,16 +60,16 @@ pub(super) struct World {
     /// The logged events.
     pub events: Vec<(Timestamp, usize, Event)>,
     /// The rejected datagrams of all hosts, by reason.
-    pub rejects: BTreeMap<RejectReason, u64>,
+    pub rejected_datagram_counts: BTreeMap<RejectReason, u64>,
     /// The samples taken, if they are numbered; see [`super::ages`].
-    pub samples: Option<Vec<SampleOrigin>>,
+    pub load_sample_origins: Option<Vec<SampleOrigin>>,
     /// The suspicions raised: time, accuser and suspect.
     pub suspicions: BTreeSet<(Timestamp, usize, NodeId)>,
     /// All datagrams sent, if capturing is enabled.
     pub captured_datagrams: Option<Vec<Datagram>>,
     queue: BinaryHeap<Reverse<ScheduledEvent>>,
     sequence: u64,
-    fingerprint: u64,
+    event_hash: u64,
 }
 
 impl World {
@@ -79,19 +79,19 @@ impl World {
             now: Timestamp::ZERO,
             rng: SeededRng::new(seed),
             network: Network::new(),
-            addresses: BTreeMap::new(),
+            hosts_by_address: BTreeMap::new(),
             traffic: Vec::new(),
             neighbours: Vec::new(),
             hosts_per_segment: usize::MAX,
             traffic_by_kind: BTreeMap::new(),
             events: Vec::new(),
-            rejects: BTreeMap::new(),
-            samples: None,
+            rejected_datagram_counts: BTreeMap::new(),
+            load_sample_origins: None,
             suspicions: BTreeSet::new(),
             captured_datagrams: None,
             queue: BinaryHeap::new(),
             sequence: 0,
-            fingerprint: seed,
+            event_hash: seed,
         }
     }
 
@@ -114,10 +114,10 @@ impl World {
         }
         let Reverse(next) = self.queue.pop()?;
         self.now = self.now.max(next.time);
-        self.update_fingerprint(self.now.as_micros() as u64);
-        self.update_fingerprint(next.host as u64);
+        self.update_event_hash(self.now.as_micros() as u64);
+        self.update_event_hash(next.host as u64);
         if let SimEvent::Arrival { bytes, .. } = &next.event {
-            self.update_fingerprint_bytes(bytes);
+            self.add_bytes_to_event_hash(bytes);
         }
         Some((next.host, next.event))
     }
@@ -125,16 +125,16 @@ impl World {
     /// A host sends one datagram of this kind.
     pub fn send(&mut self, host: usize, kind: &'static str, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
         let size = bytes.len() as u64 + FRAMING_BYTES;
-        self.traffic[host].sent += 1;
+        self.traffic[host].sent_datagrams += 1;
         self.traffic[host].sent_bytes += size;
         let (datagrams, total) = self.traffic_by_kind.entry(kind).or_default();
         (*datagrams, *total) = (*datagrams + 1, *total + size);
         if let Some(captured_datagrams) = &mut self.captured_datagrams {
             captured_datagrams.push(Datagram { from, to, bytes: bytes.clone() });
         }
-        let Some(hosts_at_ip) = self.addresses.get(&to.ip()) else { return };
+        let Some(hosts_at_ip) = self.hosts_by_address.get(&to.ip()) else { return };
         let Some(target) = self.rng.choose(hosts_at_ip).copied() else { return };
-        if !self.resolve_neighbour(host, target) || !self.network.firewall_allows((host, target), from, to) {
+        if !self.try_arp_lookup(host, target) || !self.network.firewall_allows((host, target), from, to) {
             return;
         }
         let [first, second] = self.network.delivery_delays(&mut self.rng, host, target);
@@ -147,13 +147,13 @@ impl World {
     }
 
     /// Whether the sender's neighbour table has room for that address.
-    fn resolve_neighbour(&mut self, host: usize, target: usize) -> bool {
+    fn try_arp_lookup(&mut self, host: usize, target: usize) -> bool {
         if host / self.hosts_per_segment != target / self.hosts_per_segment {
             self.neighbours[host].destinations.insert(target);
             return true;
         }
         let Ok([local_table, remote_table]) = self.neighbours.get_disjoint_mut([host, target]) else { return true };
-        local_table.send(self.now, host, target, remote_table)
+        local_table.resolve_for_send(self.now, host, target, remote_table)
     }
 
     fn schedule_arrival(&mut self, delay: Duration, host: usize, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
@@ -162,7 +162,7 @@ impl World {
 
     /// Sends an ICMP port unreachable error for `to`, which the sender receives unless the network drops it.
     pub fn send_port_unreachable(&mut self, host: usize, from: SocketAddr, address: SocketAddr) {
-        let Some(hosts_at_ip) = self.addresses.get(&from.ip()) else { return };
+        let Some(hosts_at_ip) = self.hosts_by_address.get(&from.ip()) else { return };
         let Some(target) = self.rng.choose(hosts_at_ip).copied() else { return };
         if let [Some(delay), _] = self.network.delivery_delays(&mut self.rng, host, target) {
             self.schedule(self.now.after(delay), target, SimEvent::PortUnreachable { address });
@@ -170,18 +170,18 @@ impl World {
     }
 
     /// A hash of everything that has happened.
-    pub fn fingerprint(&self) -> u64 {
-        self.fingerprint
+    pub fn event_hash(&self) -> u64 {
+        self.event_hash
     }
 
-    fn update_fingerprint_bytes(&mut self, bytes: &[u8]) {
+    fn add_bytes_to_event_hash(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let number = chunk.iter().fold(0u64, |sum, byte| sum << 8 | u64::from(*byte));
-            self.update_fingerprint(number);
+            self.update_event_hash(number);
         }
     }
 
-    fn update_fingerprint(&mut self, number: u64) {
-        self.fingerprint = (self.fingerprint ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+    fn update_event_hash(&mut self, number: u64) {
+        self.event_hash = (self.event_hash ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
     }
 }

@@ -59,22 +59,22 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
         .spawn()
         .map_err(to_failure)?;
     let stderr = daemon.stderr.take();
-    let relay = thread::spawn(move || stderr.map(forward_stderr));
+    let stderr_forwarder = thread::spawn(move || stderr.map(forward_stderr));
     let runtime_dirs = daemon::runtime_dirs(source, true);
-    let tcp = HostAddress::Address(([127, 0, 0, 1], client_port.get()).into());
+    let tcp_address = HostAddress::Address(([127, 0, 0, 1], client_port.get()).into());
     // Another user may own the directory in /tmp.
     let is_trusted_dir =
         |dir: &&PathBuf| source.scope == DaemonScope::System || privileges::is_owned_by_current_user(dir);
     let endpoints = || {
         let sockets =
             runtime_dirs.iter().filter(is_trusted_dir).map(|dir| DaemonLocation::Socket(socket_path(dir, client_port)));
-        sockets.chain([DaemonLocation::Tcp(tcp.clone())]).map(DaemonSelector::At)
+        sockets.chain([DaemonLocation::Tcp(tcp_address.clone())]).map(DaemonSelector::At)
     };
     let started = Instant::now();
     loop {
         if let Some(status) = daemon.try_wait().map_err(to_failure)? {
             // The daemon has printed its own error.
-            let _ = relay.join();
+            let _ = stderr_forwarder.join();
             let code = status.code().unwrap_or(128 + status.signal().unwrap_or(0));
             std::process::exit(code);
         }

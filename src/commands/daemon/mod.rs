@@ -46,7 +46,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         settings,
         proc_root: args.proc_root.clone(),
         detached: detach::is_detached(),
-        journal: journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref()),
+        logs_to_journal: journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref()),
     };
     if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {
         exit_on_stdin_close();
@@ -55,7 +55,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
 }
 
 /// The record of failed starts, if `command` runs a daemon under a service manager.
-pub(super) fn failed_start_tracker(command: &Command) -> Option<FailedStartCounter> {
+pub(super) fn failed_start_counter(command: &Command) -> Option<FailedStartCounter> {
     match command {
         Command::Daemon(args) if !args.check && !args.detach && !args.stop => FailedStartCounter::from_env(),
         _ => None,
@@ -72,7 +72,7 @@ pub(super) fn exit_on_stdin_close() {
 
 /// The options, as the settings layer with the highest priority.
 fn settings_from_args(args: &DaemonArgs) -> FileSettings {
-    let absolute = |path: &Option<PathBuf>| {
+    let to_absolute_path = |path: &Option<PathBuf>| {
         // A detached daemon changes its directory before it reloads these paths.
         path.as_ref().map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()))
     };
@@ -80,9 +80,9 @@ fn settings_from_args(args: &DaemonArgs) -> FileSettings {
         gossip: Gossip {
             port: args.port,
             interval: args.interval,
-            machines: absolute(&args.machines),
-            valid_ips: absolute(&args.valid_ips),
-            key_file: absolute(&args.key_file),
+            machines: to_absolute_path(&args.machines),
+            valid_ips: to_absolute_path(&args.valid_ips),
+            key_file: to_absolute_path(&args.key_file),
             network: args.network.clone(),
             max_datagram: args.max_datagram,
             require_key: None,
@@ -132,7 +132,7 @@ fn start_failure(error: StartError) -> Failure {
             "check whether a daemon has the port (peermon status), or choose another one with -l or --legacy-clients"
                 .to_owned(),
         ),
-        StartError::ClientSocket(claim_error) => runtime_claim_error_hint(claim_error),
+        StartError::ClientSocket(socket_error) => socket_setup_exit_and_hint(socket_error),
         StartError::Identity(IdentityError::Metadata(_)) => {
             (Exit::Usage, "give fewer or shorter labels, or a shorter --name".to_owned())
         }
@@ -149,7 +149,7 @@ fn start_failure(error: StartError) -> Failure {
     Failure::new(exit, error, hint)
 }
 
-fn runtime_claim_error_hint(error: &crate::os::fs::runtime::SocketSetupError) -> (Exit, String) {
+fn socket_setup_exit_and_hint(error: &crate::os::fs::runtime::SocketSetupError) -> (Exit, String) {
     use crate::os::fs::runtime::SocketSetupError;
     match error {
         SocketSetupError::InUse(_) => {

@@ -16,7 +16,8 @@ use crate::os::process::{privileges, processes};
 
 /// Stops this user's private daemon with `client_port`. It is not an error if there is none.
 pub(super) fn run(environment: &Environment, client_port: Port, console: &Console) -> Result<Exit, Failure> {
-    let RuntimeDirs { session, detached, .. } = RuntimeDirs::for_user(environment, privileges::current_uid());
+    let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, .. } =
+        RuntimeDirs::for_user(environment, privileges::current_uid());
     let own_dirs = session.iter().chain(&detached).filter(|dir| privileges::is_owned_by_current_user(dir));
     let is_absent = |error: &io::Error| {
         matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused | io::ErrorKind::InvalidInput)

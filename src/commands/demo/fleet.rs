@@ -99,7 +99,7 @@ impl DemoFleet {
         let mut fleet = Self { members: Vec::with_capacity(count), rng: SeededRng::new(entropy::random_u64()), dir };
         fleet.write_settings(count).map_err(|error| fleet.dir.to_error(error))?;
         for index in 0..count {
-            let member = fleet.start_member(index, port, count)?;
+            let member = fleet.start_daemon(index, port, count)?;
             fleet.members.push(member);
         }
         Ok(fleet)
@@ -112,13 +112,17 @@ impl DemoFleet {
         create_private_dir(&settings_dir)?;
         File::create(self.dir.path.join(MARKER_FILE))?;
         create_private_dir(&self.dir.path.join("log"))?;
-        atomic_file::create(&settings_dir.join("gossip.key"), &new_key_file(&entropy::random_bytes()), None)?;
+        atomic_file::create_secret_file(
+            &settings_dir.join("gossip.key"),
+            &new_key_file(&entropy::random_bytes()),
+            None,
+        )?;
         fs::write(settings_dir.join("peermon.toml"), "[host]\nshare_users = true\n")?;
         let seeds: String = (0..count.min(MAX_SEEDS)).map(|index| format!("{}\n", address(index))).collect();
         fs::write(settings_dir.join("machines.txt"), seeds)
     }
 
-    fn start_member(&mut self, index: usize, port: Port, count: usize) -> Result<DemoDaemon, FleetError> {
+    fn start_daemon(&mut self, index: usize, port: Port, count: usize) -> Result<DemoDaemon, FleetError> {
         // A single host must be eligible.
         let is_collector = index == 0 && count > 1;
         let name = if is_collector { "login".to_owned() } else { format!("node{}", index.max(1)) };
@@ -126,8 +130,8 @@ impl DemoFleet {
         let proc_root = self.dir.path.join(&name);
         let to_error = |error| self.dir.to_error(error);
         create_private_dir(&proc_root).map_err(to_error)?;
-        write_files(&proc_root, machine.static_files()).map_err(to_error)?;
-        write_files(&proc_root, machine.dynamic_files()).map_err(to_error)?;
+        write_files(&proc_root, machine.static_proc_files()).map_err(to_error)?;
+        write_files(&proc_root, machine.changing_proc_files()).map_err(to_error)?;
         let log = self.dir.path.join("log").join(&name);
         // The client port only names the socket, because demo daemons do not listen on TCP.
         let client_port: Port = (index + 1).to_string().parse().expect("a demo is small");
@@ -136,7 +140,7 @@ impl DemoFleet {
             .args(["--port", &port.to_string(), "--client-port", &client_port.to_string()])
             .args(["--advertise", &address(index).to_string(), "--name", &name])
             .args(["--label", &format!("room={}", machine.room()), "--log", "warn"])
-            .args(machine.seat().into_iter().flat_map(|seat| ["--label".to_owned(), format!("seat={seat}")]))
+            .args(machine.seat_label().into_iter().flat_map(|seat| ["--label".to_owned(), format!("seat={seat}")]))
             .args(is_collector.then_some("--collector"))
             .arg("--proc-root")
             .arg(&proc_root)
@@ -163,29 +167,30 @@ impl DemoFleet {
     }
 
     /// The daemon that clients query: the first one still running.
-    pub fn queried_daemon(&self) -> Option<&DemoDaemon> {
+    pub fn first_running_daemon(&self) -> Option<&DemoDaemon> {
         self.members.iter().find(|member| member.is_alive)
     }
 
     /// A running daemon that the user can kill without affecting queries.
-    pub fn killable_daemon(&self) -> Option<&DemoDaemon> {
+    pub fn second_running_daemon(&self) -> Option<&DemoDaemon> {
         self.members.iter().filter(|member| member.is_alive).nth(1)
     }
 
     /// The host table, or `None` if no daemon is running.
-    pub fn table(&self) -> Option<Result<HostTable, ClientError>> {
-        let endpoint = DaemonSelector::At(DaemonLocation::Socket(self.queried_daemon()?.socket.clone()));
+    pub fn fetch_host_table(&self) -> Option<Result<HostTable, ClientError>> {
+        let endpoint = DaemonSelector::At(DaemonLocation::Socket(self.first_running_daemon()?.socket.clone()));
         Some(Client::connect(&endpoint, &Environment::default()).and_then(|mut client| client.hosts()))
     }
 
     /// Advances the simulation and detects daemons that have exited.
-    pub fn advance(&mut self, elapsed: Duration) -> Result<(), FleetError> {
+    pub fn advance_simulation(&mut self, elapsed: Duration) -> Result<(), FleetError> {
         for member in &mut self.members {
             if !member.is_running() {
                 continue;
             }
             member.machine.advance(elapsed, &mut self.rng);
-            write_files(&member.proc_root, member.machine.dynamic_files()).map_err(|error| self.dir.to_error(error))?;
+            write_files(&member.proc_root, member.machine.changing_proc_files())
+                .map_err(|error| self.dir.to_error(error))?;
         }
         Ok(())
     }
@@ -194,7 +199,7 @@ impl DemoFleet {
     pub fn renew_gpu_jobs(&self) {
         for member in self.members.iter().filter(|member| member.is_alive && member.machine.has_reserved_gpu()) {
             // The user may have killed the daemon, and one that is still starting gets the next renewal.
-            let _ = gpu_job::renew(&member.socket);
+            let _ = gpu_job::renew_gpu_reservation(&member.socket);
         }
     }
 
@@ -313,10 +318,10 @@ fn address(index: usize) -> Ipv4Addr {
 /// Finds two consecutive ports that are free at the addresses of `count` daemons.
 fn find_free_port(count: usize) -> Result<Port, FleetError> {
     let is_free = |port: u16| (0..count).all(|index| UdpSocket::bind((address(index), port)).is_ok());
-    let candidate = || UdpSocket::bind((address(0), 0)).and_then(|socket| socket.local_addr());
+    let bind_ephemeral_port = || UdpSocket::bind((address(0), 0)).and_then(|socket| socket.local_addr());
     for _ in 0..MAX_PORT_ATTEMPTS {
         // Let the kernel choose, so that concurrent demos rarely collide.
-        let Ok(local_address) = candidate() else { continue };
+        let Ok(local_address) = bind_ephemeral_port() else { continue };
         let Ok(port) = local_address.port().to_string().parse::<Port>() else { continue };
         if is_free(port.get()) && is_free(port.next_port()) {
             return Ok(port);

@@ -20,7 +20,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{ColourStyle, table};
-use crate::cli::watch::Screen;
+use crate::cli::watch::WatchScreen;
 use crate::client::HostTable;
 use crate::facts::Gpus;
 use crate::model::HostView;
@@ -59,7 +59,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
         }
         fleet.check_all_running().map_err(to_failure)?;
     }
-    let mut view = DemoView { screen: Screen::new(console), refreshes: 0 };
+    let mut view = DemoView { screen: WatchScreen::new(console), refreshes: 0 };
     loop {
         fleet.renew_gpu_jobs();
         view.refresh(&fleet, console)?;
@@ -70,7 +70,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
             }
             return Ok(Exit::Success);
         }
-        fleet.advance(REFRESH_INTERVAL).map_err(to_failure)?;
+        fleet.advance_simulation(REFRESH_INTERVAL).map_err(to_failure)?;
     }
 }
 
@@ -78,11 +78,12 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
 fn has_converged(fleet: &DemoFleet) -> bool {
     let is_complete = |table: &HostTable| {
         let has_gpus = |host: &&HostView| Gpus::from_host(host).is_some_and(|gpus| gpus.free_count().is_some());
-        let sampled = table.hosts.iter().filter(|host| host.load1_hundredths.is_some() && host.cores.is_some());
-        let sampled = sampled.filter(has_gpus);
-        sampled.count() == fleet.members().len()
+        let hosts_with_metrics =
+            table.hosts.iter().filter(|host| host.load1_hundredths.is_some() && host.cores.is_some());
+        let hosts_with_metrics = hosts_with_metrics.filter(has_gpus);
+        hosts_with_metrics.count() == fleet.members().len()
     };
-    matches!(fleet.table(), Some(Ok(table)) if is_complete(&table))
+    matches!(fleet.fetch_host_table(), Some(Ok(table)) if is_complete(&table))
 }
 
 fn to_failure(error: FleetError) -> Failure {
@@ -129,21 +130,26 @@ impl ShutdownSignal {
 
 /// The demo's output.
 struct DemoView {
-    screen: Screen,
+    screen: WatchScreen,
     refreshes: u32,
 }
 
 impl DemoView {
     fn refresh(&mut self, fleet: &DemoFleet, console: &Console) -> Result<(), Failure> {
-        let Some(reply) = fleet.table() else {
+        let Some(reply) = fleet.fetch_host_table() else {
             return Err(Failure::new(Exit::Failed, "all demo daemons have exited", "run 'peermon demo' again"));
         };
         // If the daemon was just killed, the next refresh queries another one.
         let hosts = reply.map(|table| table.hosts).unwrap_or_default();
-        let ranking =
-            rank(&hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA }), 0);
+        let ranking = rank(
+            &hosts,
+            &SelectionCriteria::allowing_any_host(Policy::Balanced {
+                tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE,
+            }),
+            0,
+        );
         if console.is_terminal() {
-            let text = format!("{}\n\n{}", title(fleet), render_table(&hosts, console.style()));
+            let text = format!("{}\n\n{}", title(fleet), render_table(&hosts, console.colour_style()));
             self.screen.draw(&text, &suggested_commands(fleet, &ranking), console)?;
         } else if self.refreshes == 0 {
             let notes = suggested_commands(fleet, &ranking).join("\n");
@@ -186,12 +192,12 @@ fn suggested_commands(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
     let peermon = executable_name();
     let mut lines =
         vec![String::new(), format!("Best hosts: {}. Try these in a second terminal:", best_host_names(ranking))];
-    if let Some(queried) = fleet.queried_daemon() {
+    if let Some(queried) = fleet.first_running_daemon() {
         lines.push(format!("    export PEERMON_SOCKET={}", crate::os::shell::quote_path(&queried.socket)));
     }
     lines.extend(["top", "gpus", "serve"].map(|command| format!("    {peermon} {command}")));
     let mut last_line = "Ctrl-C stops the demo.".to_owned();
-    if let Some(victim) = fleet.killable_daemon() {
+    if let Some(victim) = fleet.second_running_daemon() {
         lines.push(format!("    kill -9 {}", victim.pid()));
         last_line += &format!(" The kill command simulates a crash of {}.", victim.name);
     }

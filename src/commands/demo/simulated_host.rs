@@ -38,9 +38,9 @@ const DRAIN_REASON: &str = "new fan on Monday";
 const RESERVED_HOST_INDEX: usize = 2;
 
 /// The simulated process that uses the busy GPUs. Its owner is the owner of its directory.
-const GPU_PROCESS: u32 = 4242;
+const GPU_PROCESS_PID: u32 = 4242;
 
-const KFD_DIR: &str = "sysfs/class/kfd/kfd";
+const AMD_GPU_DRIVER_DIR: &str = "sysfs/class/kfd/kfd";
 
 /// The time constant of the load average, shortened so that changes are visible.
 const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(8);
@@ -85,7 +85,7 @@ impl DemoMachine {
     }
 
     /// The value of its `seat` label, if it is a workstation.
-    pub fn seat(&self) -> Option<String> {
+    pub fn seat_label(&self) -> Option<String> {
         let is_in_room = |index: &usize| HARDWARE_MODELS[index % HARDWARE_MODELS.len()].room == self.room();
         let number = (0..=self.index).filter(is_in_room).count();
         self.model.is_workstation.then(|| format!("{}-{number:02}", self.room()))
@@ -120,7 +120,7 @@ impl DemoMachine {
     }
 
     /// The static files, by path relative to the machine's `/proc`.
-    pub fn static_files(&self) -> Vec<(String, String)> {
+    pub fn static_proc_files(&self) -> Vec<(String, String)> {
         let mut processors = String::new();
         for core in 0..self.model.cores {
             write!(processors, "processor\t: {core}\nmodel name\t: invented\n\n")
@@ -133,7 +133,7 @@ impl DemoMachine {
             files.push((path, format!("{core}\n")));
         }
         if self.model.gpus > 0 {
-            files.push((format!("{GPU_PROCESS}/comm"), "train\n".to_owned()));
+            files.push((format!("{GPU_PROCESS_PID}/comm"), "train\n".to_owned()));
         }
         if self.index == DRAINED_HOST_INDEX {
             files.push(("etc/peermon/drain".to_owned(), format!("{DRAIN_REASON}\n")));
@@ -146,15 +146,15 @@ impl DemoMachine {
                 file("product_name", "Instinct MI210"),
                 file("mem_info_vram_total", &total),
                 file(&format!("drm/renderD{gpu}/dev"), ""),
-                (format!("{KFD_DIR}/topology/nodes/{gpu}/gpu_id"), format!("{}\n", gpu + 1)),
-                (format!("{KFD_DIR}/topology/nodes/{gpu}/properties"), format!("drm_render_minor {gpu}\n")),
+                (format!("{AMD_GPU_DRIVER_DIR}/topology/nodes/{gpu}/gpu_id"), format!("{}\n", gpu + 1)),
+                (format!("{AMD_GPU_DRIVER_DIR}/topology/nodes/{gpu}/properties"), format!("drm_render_minor {gpu}\n")),
             ]);
         }
         files
     }
 
     /// The changing files, by path relative to the machine's `/proc`.
-    pub fn dynamic_files(&self) -> Vec<(String, String)> {
+    pub fn changing_proc_files(&self) -> Vec<(String, String)> {
         let Self {
             model: HardwareModel { cores, memory_gib, gpus, is_workstation, .. },
             runnable_processes,
@@ -177,7 +177,7 @@ impl DemoMachine {
             let (percent, bytes, celsius) =
                 if gpu < busy_gpus { (93, GPU_MEMORY_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
             files.push((gpu_file(gpu, "hwmon/hwmon0/temp1_input"), format!("{}\n", (celsius + gpu % 3) * 1_000)));
-            files.push((format!("{KFD_DIR}/proc/{GPU_PROCESS}/vram_{}", gpu + 1), format!("{bytes}\n")));
+            files.push((format!("{AMD_GPU_DRIVER_DIR}/proc/{GPU_PROCESS_PID}/vram_{}", gpu + 1), format!("{bytes}\n")));
             files.push((gpu_file(gpu, "gpu_busy_percent"), format!("{percent}\n")));
             files.push((gpu_file(gpu, "mem_info_vram_used"), format!("{bytes}\n")));
         }
@@ -205,7 +205,7 @@ mod tests {
 
     fn sample_facts(machine: &DemoMachine) -> HostFacts {
         let root = tempfile::tempdir().unwrap();
-        for (name, text) in machine.static_files().into_iter().chain(machine.dynamic_files()) {
+        for (name, text) in machine.static_proc_files().into_iter().chain(machine.changing_proc_files()) {
             let path = root.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();

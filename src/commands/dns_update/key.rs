@@ -12,7 +12,7 @@ use crate::os::fs::secret::{self, SecretError, TrustedOwners};
 use crate::os::process::privileges;
 
 /// Loads the TSIG key, if one is configured.
-pub(super) fn load(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
+pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
     let current_uid = privileges::current_uid();
     let (path, uid) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
         // Root may use the session key although BIND's user owns it.

@@ -34,7 +34,7 @@ use args::{DnsUpdateArgs, FamilyArg};
 use hints::{dns_failure, lookup_failure};
 
 /// The default label.
-const DEFAULT_LABEL: &str = "peermon";
+const DEFAULT_DNS_LABEL: &str = "peermon";
 
 /// The default number of hosts, as in PeerMon 1.1.
 const DEFAULT_HOST_COUNT: usize = 5;
@@ -55,7 +55,7 @@ const FILE_NAME_LENGTH_MAX: usize = 255;
 const MAX_MESSAGE_LENGTH: usize = UNTRUSTED_LINE_CHARS_MAX - "peermon dns-update: ".len();
 
 /// The resolved options of one run.
-struct UpdateJob {
+struct DnsUpdateOptions {
     owner: OwnerName,
     ttl: u32,
     host_selection: DnsSelection,
@@ -68,12 +68,12 @@ struct UpdateJob {
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let settings = &query.settings;
-    let mut job = UpdateJob::from_args(&args, settings)?;
-    let key = key::load(&args, settings)?;
+    let mut job = DnsUpdateOptions::from_args(&args, settings)?;
+    let key = key::load_tsig_key(&args, settings)?;
     let _lock = if job.dry_run {
         None
     } else {
-        match take_lock(&job.owner, settings) {
+        match try_lock_dns_name(&job.owner, settings) {
             Ok(Some(lock)) => Some(lock),
             Ok(None) => {
                 console.info(format_args!("another run is updating {}; nothing to do", job.owner));
@@ -104,12 +104,12 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     query.check_enough_hosts(&ranking, &table, Some(job.host_selection.count))?;
     let mut dns_client =
         DnsClient::new(&job.server, key, job.timeout, entropy::random_u64()).map_err(|error| dns_failure(&error))?;
-    publish(&job, query.policy(), &ranking, &mut dns_client, console)
+    update_dns_records(&job, query.policy(), &ranking, &mut dns_client, console)
 }
 
 /// Reads the current records and updates them if they differ.
-fn publish(
-    job: &UpdateJob,
+fn update_dns_records(
+    job: &DnsUpdateOptions,
     policy: &Policy,
     ranking: &Ranking<'_>,
     dns_client: &mut DnsClient,
@@ -124,7 +124,7 @@ fn publish(
         let hosts = job.host_selection.choose(policy, &ranking.eligible, &current.addresses);
         let after: BTreeSet<IpAddr> =
             hosts.iter().flat_map(|ranked| job.host_selection.addresses(ranked.host)).collect();
-        if current.matches(&after, job.ttl) {
+        if current.has_addresses_and_ttl(&after, job.ttl) {
             // On a retry, either another updater made the same change or the reply to ours was lost.
             if let Some(before) = before_last_attempt {
                 console.info(change_summary(job, &before, &after, ranking));
@@ -142,7 +142,7 @@ fn publish(
             console.print(&nsupdate_script(&change, dns_client.server()))?;
             return Ok(Exit::Success);
         }
-        if dns_client.update(&change).map_err(to_failure)? {
+        if dns_client.apply_address_change(&change).map_err(to_failure)? {
             console.info(change_summary(job, &current.addresses, &change.new_addresses, ranking));
             return Ok(Exit::Success);
         }
@@ -158,7 +158,7 @@ fn publish(
     }
 }
 
-impl UpdateJob {
+impl DnsUpdateOptions {
     fn from_args(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Self, Failure> {
         let files = &settings.files.dns;
         let zone = match (&args.zone, &files.zone) {
@@ -199,19 +199,19 @@ impl UpdateJob {
 
 /// The lab's networks: those in `valid_ips` and those of this host's interfaces.
 fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
-    let default_path = |realm| Some(DaemonPaths::for_scope(realm, &settings.environment)?.valid_ips);
+    let default_path = |scope| Some(DaemonPaths::for_scope(scope, &settings.environment)?.valid_ips);
     let user_path = default_path(DaemonScope::User).filter(|path| path.exists());
     let path = settings.files.gossip.valid_ips.clone().or(user_path).or_else(|| default_path(DaemonScope::System));
-    let accepted = path.map(|path| valid_ips::read(&path, AllowedFileTypes::Any)).transpose();
-    let accepted = accepted.unwrap_or_else(|error| {
+    let allowed_networks = path.map(|path| valid_ips::read(&path, AllowedFileTypes::Any)).transpose();
+    let allowed_networks = allowed_networks.unwrap_or_else(|error| {
         console.warn(format_args!("publishing only hosts on this host's networks: {error}"));
         None
     });
-    accepted.map(|(list, _)| list).unwrap_or_default().with_interfaces(addresses::networks())
+    allowed_networks.map(|(list, _)| list).unwrap_or_default().with_interfaces(addresses::interface_subnets())
 }
 
 fn resolve_owner_name(args: &DnsUpdateArgs, settings: &LoadedSettings, zone: &Zone) -> Result<OwnerName, Failure> {
-    let name = args.name.as_deref().or(settings.files.dns.name.as_deref()).unwrap_or(DEFAULT_LABEL);
+    let name = args.name.as_deref().or(settings.files.dns.name.as_deref()).unwrap_or(DEFAULT_DNS_LABEL);
     OwnerName::parse(name, zone).map_err(|error| {
         let hint = match &error {
             NameError::Apex { .. } => "use a name inside the zone, such as --name peermon",
@@ -242,12 +242,12 @@ fn settings_error(key: &str, error: &NameError) -> Failure {
 }
 
 /// Takes the lock for one name. Returns `None` if another run holds it.
-fn take_lock(owner: &OwnerName, settings: &LoadedSettings) -> Result<Option<Lock>, SocketSetupError> {
+fn try_lock_dns_name(owner: &OwnerName, settings: &LoadedSettings) -> Result<Option<Lock>, SocketSetupError> {
     let dirs = RuntimeDirs::for_user(&settings.environment, privileges::current_uid());
-    let session_dir = dirs.session.filter(|dir| dir.parent().is_some_and(Path::is_dir));
+    let session_dir = dirs.session_daemon_dir.filter(|dir| dir.parent().is_some_and(Path::is_dir));
     let mut name = format!("dns-{owner}.lock");
     name.drain(..name.len().saturating_sub(FILE_NAME_LENGTH_MAX));
-    runtime::in_first_usable_dir(&session_dir.map_or(dirs.detached, |dir| vec![dir]), |dir| {
+    runtime::run_in_first_usable_dir(&session_dir.map_or(dirs.detached_daemon_dirs, |dir| vec![dir]), |dir| {
         let path = dir.join(&name);
         lock::try_acquire(&path).map_err(|error| SocketSetupError::Io { path, error })
     })
@@ -273,7 +273,7 @@ fn unreliable_table_error(problem: UnreliableTableReason) -> Failure {
 
 /// A one-line summary of the change, truncated because hosts choose their own names.
 fn change_summary(
-    job: &UpdateJob,
+    job: &DnsUpdateOptions,
     before: &BTreeSet<IpAddr>,
     after: &BTreeSet<IpAddr>,
     ranking: &Ranking<'_>,

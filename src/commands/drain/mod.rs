@@ -23,7 +23,7 @@ use crate::facts::{clean_reason, drain_of};
 use crate::model::{HostView, NodeId};
 use crate::os::process::{privileges, processes};
 use args::{DrainArgs, UndrainArgs};
-use remote::RemoteDrainer;
+use remote::SshDrainClient;
 
 /// The largest JSON request on standard input.
 const MAX_REQUEST_BYTES: u64 = 1_024;
@@ -36,28 +36,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     let local = LocalDaemon::new(&args.client, console)?;
     if args.stdin {
-        let order = serde_json::from_reader(io::stdin().take(MAX_REQUEST_BYTES))
+        let drain_request = serde_json::from_reader(io::stdin().take(MAX_REQUEST_BYTES))
             .map_err(|error| Failure::new(Exit::Usage, format_args!("invalid drain request on stdin: {error}"), ""))?;
-        return local.send(Some(&order)).map(|()| Exit::Success);
+        return local.send_drain_request(Some(&drain_request)).map(|()| Exit::Success);
     }
     targets::reject_unquoted_time(args.until.as_deref(), &args.words)?;
     let (raw_reason, host_args) = match (&args.reason, args.words.split_last()) {
-        _ if args.list => return print_list(&args.words, &local, console),
+        _ if args.list => return print_drained_hosts(&args.words, &local, console),
         (Some(reason), _) => (reason, &args.words[..]),
         (None, Some(split)) => split,
         (None, None) if args.until.is_some() => return Err(missing_reason_error()),
-        (None, None) => return print_list(&[], &local, console),
+        (None, None) => return print_drained_hosts(&[], &local, console),
     };
     let reason = clean_reason(raw_reason);
     if reason.is_empty() {
         return Err(missing_reason_error());
     }
-    let hosts = targets::parse(host_args)?;
+    let hosts = targets::parse_hosts(host_args)?;
     let until = args.until.as_deref().map(time::parse_future_time).transpose()?;
     // Other hosts can be drained from a machine that runs no daemon.
     let table = local.fetch_full_table().ok();
     if args.reason.is_none() {
-        targets::check_reason(raw_reason, &hosts, table.as_ref())?;
+        targets::reject_mistaken_reason(raw_reason, &hosts, table.as_ref())?;
     }
     if let Some(table) = &table {
         targets::check_hosts_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
@@ -71,7 +71,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Returns hosts to service.
 pub fn run_undrain(args: &UndrainArgs, console: &Console) -> Result<Exit, Failure> {
-    let hosts = targets::parse(&args.hosts)?;
+    let hosts = targets::parse_hosts(&args.hosts)?;
     let local = LocalDaemon::new(&args.client, console)?;
     let table = local.fetch_full_table().ok();
     if let Some(table) = &table {
@@ -84,13 +84,13 @@ fn missing_reason_error() -> Failure {
     Failure::new(Exit::Usage, "a reason is required", "usage: peermon drain [HOSTS]... --reason TEXT")
 }
 
-fn print_list(host_args: &[String], local: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
-    let (hosts, table) = (targets::parse(host_args)?, local.fetch_full_table()?);
+fn print_drained_hosts(host_args: &[String], local: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
+    let (hosts, table) = (targets::parse_hosts(host_args)?, local.fetch_full_table()?);
     targets::check_hosts_known(&hosts, &table, None)?;
     let rows: Vec<&HostView> = if hosts.is_empty() {
         table.hosts.iter().collect()
     } else {
-        hosts.iter().filter_map(|host| targets::find(&host.host(), &table)).collect()
+        hosts.iter().filter_map(|host| targets::find_host(&host.host(), &table)).collect()
     };
     console.print(&list::render(&rows)).map(|()| Exit::Success)
 }
@@ -98,13 +98,13 @@ fn print_list(host_args: &[String], local: &LocalDaemon, console: &Console) -> R
 /// Drains `hosts`, or this host if there are none. Undrains them if `order` is `None`.
 fn apply_drain_change(
     hosts: &[SshHost],
-    order: Option<&DrainOrder>,
+    drain_request: Option<&DrainOrder>,
     table: Option<&HostTable>,
     local: &LocalDaemon,
     console: &Console,
 ) -> Result<Exit, Failure> {
     let local_id = table.map(|table| table.own);
-    let find_id = |host: &SshHost| Some(targets::find(&host.host(), table?)?.id);
+    let find_id = |host: &SshHost| Some(targets::find_host(&host.host(), table?)?.id);
     let (mut remote_hosts, mut completed): (Vec<_>, Vec<_>) =
         hosts.iter().partition(|host| local_id.is_none() || find_id(host) != local_id);
     // A real host may have the same name as a simulated one.
@@ -112,16 +112,17 @@ fn apply_drain_change(
         return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
     }
     let remote = (!remote_hosts.is_empty())
-        .then(|| RemoteDrainer::new(&local.args, &local.settings, &local.daemon))
+        .then(|| SshDrainClient::new(&local.args, &local.settings, &local.daemon))
         .transpose()?;
     if hosts.is_empty() || !completed.is_empty() {
-        match local.send(order) {
+        match local.send_drain_request(drain_request) {
             // The ssh login or sudo rule that covers the rest of the list probably covers this host too.
             Err(failure) if failure.exit == Exit::Refused && remote.is_some() => remote_hosts.append(&mut completed),
             result => result?,
         }
     }
-    let (reached, result) = remote.map_or((Vec::new(), Ok(())), |remote| remote.send(&remote_hosts, order));
+    let (reached, result) =
+        remote.map_or((Vec::new(), Ok(())), |remote| remote.send_drain_requests(&remote_hosts, drain_request));
     completed.extend(reached);
     let (names, changed): (String, Vec<NodeId>) = if hosts.is_empty() {
         ("this host".to_owned(), local_id.into_iter().collect())
@@ -130,8 +131,14 @@ fn apply_drain_change(
         (fold_host_names(names.iter().map(String::as_str)), completed.into_iter().filter_map(find_id).collect())
     };
     if !names.is_empty() {
-        let unchanged = local.wait_until_drain_propagates(&changed, order);
-        print_drain_result(&names, order, &unchanged, console.is_stderr_terminal() || result.is_err(), console);
+        let unconfirmed_hosts = local.wait_until_drain_propagates(&changed, drain_request);
+        print_drain_result(
+            &names,
+            drain_request,
+            &unconfirmed_hosts,
+            console.is_stderr_terminal() || result.is_err(),
+            console,
+        );
     }
     result.map(|()| Exit::Success)
 }
@@ -139,19 +146,19 @@ fn apply_drain_change(
 /// Confirms the change to the hosts `names`. Unless `is_verbose`, prints only an expiry time or a warning.
 fn print_drain_result(
     names: &str,
-    order: Option<&DrainOrder>,
-    unchanged: &[HostView],
+    drain_request: Option<&DrainOrder>,
+    unconfirmed_hosts: &[HostView],
     is_verbose: bool,
     console: &Console,
 ) {
-    match order {
+    match drain_request {
         Some(DrainOrder { reason, until: Some(until), .. }) => {
             console.info(format_args!("drained {names} until {}: {reason}", time::format_local(*until)));
         }
         Some(DrainOrder { reason, .. }) if is_verbose => console.info(format_args!("drained {names}: {reason}")),
-        None if !unchanged.is_empty() => console.warn(format_args!(
+        None if !unconfirmed_hosts.is_empty() => console.warn(format_args!(
             "still drained: {}; 'peermon drain --list' shows whether a file or a health check is the cause",
-            fold_host_names(unchanged.iter().map(|host| host.name.as_str()))
+            fold_host_names(unconfirmed_hosts.iter().map(|host| host.name.as_str()))
         )),
         None if is_verbose => console.info(format_args!("returned {names} to service")),
         Some(_) | None => {}
@@ -185,13 +192,13 @@ impl LocalDaemon {
         Ok(table)
     }
 
-    fn send(&self, order: Option<&DrainOrder>) -> Result<(), Failure> {
-        let request = |client: &mut Client| match client.drain(order.cloned()) {
+    fn send_drain_request(&self, drain_request: Option<&DrainOrder>) -> Result<(), Failure> {
+        let request = |client: &mut Client| match client.drain(drain_request.cloned()) {
             // Members of group peermon-admin use a separate socket.
             Err(ClientError::Refused(reason)) => {
                 let admin =
                     client.admin_socket().and_then(|socket| Client::connect(&socket, &self.settings.environment).ok());
-                admin.map_or(Err(ClientError::Refused(reason)), |mut admin| admin.drain(order.cloned()))
+                admin.map_or(Err(ClientError::Refused(reason)), |mut admin| admin.drain(drain_request.cloned()))
             }
             result => result,
         };
@@ -199,9 +206,9 @@ impl LocalDaemon {
     }
 
     /// Waits until the table shows the change, so that the next command sees it. Returns the hosts for which it does not.
-    fn wait_until_drain_propagates(&self, ids: &[NodeId], order: Option<&DrainOrder>) -> Vec<HostView> {
+    fn wait_until_drain_propagates(&self, ids: &[NodeId], drain_request: Option<&DrainOrder>) -> Vec<HostView> {
         let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-        let expected = order.map(|order| (order.reason.clone(), order.until));
+        let expected = drain_request.map(|drain_request| (drain_request.reason.clone(), drain_request.until));
         loop {
             let mut hosts = self.fetch_table().map(|table| table.hosts).unwrap_or_default();
             hosts.retain(|host| {

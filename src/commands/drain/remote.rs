@@ -19,7 +19,7 @@ use crate::launch::ssh::remote_shell;
 const EXIT_NOT_FOUND: i32 = 127;
 
 /// How to reach the selected network's daemons on other hosts.
-pub(super) struct RemoteDrainer {
+pub(super) struct SshDrainClient {
     ssh: OsString,
     /// The login names and ssh arguments of `peermon net up`. Empty for other networks.
     saved_network: SavedNetwork,
@@ -28,10 +28,10 @@ pub(super) struct RemoteDrainer {
     /// Private daemons belong to the user, so they need no sudo.
     is_private_daemon: bool,
     /// The client port of a deployed network that the user may have forgotten to select.
-    unselected_deployment_port: Option<Port>,
+    port_to_suggest: Option<Port>,
 }
 
-impl RemoteDrainer {
+impl SshDrainClient {
     pub fn new(args: &ClientArgs, settings: &LoadedSettings, daemon: &DaemonSelector) -> Result<Self, Failure> {
         let deployed_port = deployment::client_port(&settings.environment);
         let is_selected = |port: Port| match daemon {
@@ -47,7 +47,7 @@ impl RemoteDrainer {
                 saved_network,
                 port: deployed_port,
                 is_private_daemon: true,
-                unselected_deployment_port: None,
+                port_to_suggest: None,
             });
         }
         let port = match daemon {
@@ -56,28 +56,22 @@ impl RemoteDrainer {
             }
             DaemonSelector::OfPort(_) | DaemonSelector::At(_) => None,
         };
-        let checkup = settings.request(daemon, Client::checkup).ok();
-        let unselected_deployment_port = deployed_port.filter(|_| checkup.is_none());
-        let is_private_daemon = checkup.is_some_and(|(_, checkup, _)| checkup.private);
-        Ok(Self {
-            ssh: "ssh".into(),
-            saved_network: SavedNetwork::default(),
-            port,
-            is_private_daemon,
-            unselected_deployment_port,
-        })
+        let diagnostics = settings.request(daemon, Client::checkup).ok();
+        let port_to_suggest = deployed_port.filter(|_| diagnostics.is_none());
+        let is_private_daemon = diagnostics.is_some_and(|(_, diagnostics, _)| diagnostics.private);
+        Ok(Self { ssh: "ssh".into(), saved_network: SavedNetwork::default(), port, is_private_daemon, port_to_suggest })
     }
 
     /// Drains each host, or undrains it if `order` is `None`. Returns the hosts that succeeded and an error for the rest.
     /// Hosts are contacted one at a time, so that ssh can prompt.
-    pub fn send<'a>(
+    pub fn send_drain_requests<'a>(
         &self,
         hosts: &[&'a SshHost],
-        order: Option<&DrainOrder>,
+        drain_request: Option<&DrainOrder>,
     ) -> (Vec<&'a SshHost>, Result<(), Failure>) {
         let (mut succeeded, mut failed, mut hint) = (Vec::new(), Vec::new(), None);
         for host in hosts {
-            match self.run(host, order) {
+            match self.run(host, drain_request) {
                 Ok(status) if status.success() => succeeded.push(*host),
                 result => {
                     hint.get_or_insert_with(|| self.failure_hint(host, result));
@@ -85,17 +79,17 @@ impl RemoteDrainer {
                 }
             }
         }
-        let verb = if order.is_some() { "drain" } else { "undrain" };
+        let verb = if drain_request.is_some() { "drain" } else { "undrain" };
         let message = format!("failed to {verb} {}", fold_host_names(failed.iter().map(String::as_str)));
         (succeeded, hint.map_or(Ok(()), |hint| Err(Failure::new(Exit::Failed, message, hint))))
     }
 
-    fn run(&self, host: &SshHost, order: Option<&DrainOrder>) -> io::Result<ExitStatus> {
-        let text = order.map(serde_json::to_string).transpose()?.unwrap_or_default();
-        let command = self.remote_command(if order.is_some() { "drain --stdin" } else { "undrain" });
-        let destination = self.saved_network.resolve(host).to_string();
+    fn run(&self, host: &SshHost, drain_request: Option<&DrainOrder>) -> io::Result<ExitStatus> {
+        let text = drain_request.map(serde_json::to_string).transpose()?.unwrap_or_default();
+        let command = self.remote_command(if drain_request.is_some() { "drain --stdin" } else { "undrain" });
+        let destination = self.saved_network.resolve_saved_host(host).to_string();
         let ssh = SshCommand::new(&self.ssh, self.saved_network.ssh_args.iter().map(OsString::from), &destination);
-        let mut child = ssh.with_remote_command(&[command.into()]).into_process().stdin(Stdio::piped()).spawn()?;
+        let mut child = ssh.with_remote_command(&[command.into()]).into_std_command().stdin(Stdio::piped()).spawn()?;
         let write_result = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(text.as_bytes()));
         child.wait().and_then(|status| if status.success() { write_result.map(|()| status) } else { Ok(status) })
     }
@@ -107,13 +101,13 @@ impl RemoteDrainer {
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
         );
         let sudo = if self.is_private_daemon { "" } else { &sudo };
-        let attempt = format!(r#"command -v "$peermon" >/dev/null && exec "$peermon" {action}"#);
-        let search = remote_shell::for_each_executable(&attempt);
-        remote_shell::command_line(&format!("{sudo}{search}; exit {EXIT_NOT_FOUND}"), [])
+        let exec_if_found_script = format!(r#"command -v "$peermon" >/dev/null && exec "$peermon" {action}"#);
+        let search_script = remote_shell::script_trying_each_executable(&exec_if_found_script);
+        remote_shell::command_line(&format!("{sudo}{search_script}; exit {EXIT_NOT_FOUND}"), [])
     }
 
     fn failure_hint(&self, host: &SshHost, result: io::Result<ExitStatus>) -> String {
-        match (result.map(|status| status.code()), self.unselected_deployment_port) {
+        match (result.map(|status| status.code()), self.port_to_suggest) {
             (Err(error), _) => format!("check that {} can be run ({error})", self.ssh.display()),
             (Ok(Some(EXIT_SSH_FAILED) | None), _) => format!("check that 'ssh {host} true' works"),
             (_, Some(port)) => deployment::port_selection_hint(port),

@@ -25,7 +25,7 @@ const WRONG_SUBCOMMAND_HINTS: [(&[&str], &str); 4] = [
 ];
 
 /// Expands host lists and removes duplicates.
-pub(super) fn parse(args: &[String]) -> Result<Vec<SshHost>, Failure> {
+pub(super) fn parse_hosts(args: &[String]) -> Result<Vec<SshHost>, Failure> {
     let lists: Result<Vec<HostList<SshHost>>, _> = args.iter().map(|arg| arg.parse()).collect();
     let hint = "put quotes around a reason or time that has spaces";
     let hint = if args.iter().any(|arg| arg.contains('[')) { "" } else { hint };
@@ -48,19 +48,21 @@ pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Resu
 }
 
 /// The row of `[USER@]HOST`.
-pub(super) fn find<'a>(target: &str, table: &'a HostTable) -> Option<&'a HostView> {
+pub(super) fn find_host<'a>(target: &str, table: &'a HostTable) -> Option<&'a HostView> {
     let pattern = target.rsplit('@').next()?.parse::<HostPattern>().ok()?;
     table.hosts.iter().find(|host| pattern.matches(host))
 }
 
 /// Fails if a host is not in the table. `args` is the whole command line if it might be one unquoted reason.
 pub(super) fn check_hosts_known(hosts: &[SshHost], table: &HostTable, args: Option<&[String]>) -> Result<(), Failure> {
-    let Some(unknown) = hosts.iter().map(SshHost::host).find(|host| find(host, table).is_none()) else { return Ok(()) };
+    let Some(unknown) = hosts.iter().map(SshHost::host).find(|host| find_host(host, table).is_none()) else {
+        return Ok(());
+    };
     let names = short_names(table);
-    let is_prose =
+    let is_unlike_any_host =
         |host: &SshHost| closest_match(&host.host(), &names).is_none() && !resembles_host(&host.host(), &names);
     let hint = match args {
-        Some(args) if hosts.iter().all(is_prose) && !args.iter().any(|arg| arg.contains([' ', '['])) => {
+        Some(args) if hosts.iter().all(is_unlike_any_host) && !args.iter().any(|arg| arg.contains([' ', '['])) => {
             format!("to drain this host, quote the reason: peermon drain \"{}\"", args.join(" "))
         }
         Some(_) | None => unknown_host_hint(&unknown, table),
@@ -69,7 +71,11 @@ pub(super) fn check_hosts_known(hosts: &[SshHost], table: &HostTable, args: Opti
 }
 
 /// Fails if the last argument, `reason`, was probably not meant as one. `hosts` are the arguments before it.
-pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostTable>) -> Result<(), Failure> {
+pub(super) fn reject_mistaken_reason(
+    reason: &str,
+    hosts: &[SshHost],
+    table: Option<&HostTable>,
+) -> Result<(), Failure> {
     let reason = reason.trim();
     let fail = |message: String, hint: String| Err(Failure::new(Exit::Usage, message, hint));
     if let Some((_, command)) =
@@ -87,7 +93,7 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     names.extend(host_args.iter().map(String::as_str));
     // Only a lone word can drain the wrong machine.
     if is_host_list(reason, &names) || (hosts.is_empty() && is_misspelt_host(reason, &names)) {
-        if let (Some(table), Ok(listed)) = (table, parse(&[reason.to_owned()])) {
+        if let (Some(table), Ok(listed)) = (table, parse_hosts(&[reason.to_owned()])) {
             check_hosts_known(&listed, table, None).map_err(|failure| Failure {
                 message: format!("{} (if this is the reason, use --reason)", failure.message),
                 ..failure
@@ -102,7 +108,7 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     };
     let first = first.trim_end_matches([',', ':']);
     let is_other_host =
-        |name: &String| table.is_some_and(|table| find(name, table).is_some_and(|host| host.id != table.own));
+        |name: &String| table.is_some_and(|table| find_host(name, table).is_some_and(|host| host.id != table.own));
     if hostlist::expand(first).is_ok_and(|entries| entries.iter().any(is_other_host)) {
         let hint = format!("did you mean: peermon drain {first} \"{}\"? To drain this host, use --reason", rest.trim());
         return fail(format!("the reason starts with '{first}', which is not this host"), hint);
@@ -121,10 +127,10 @@ fn is_host_list(text: &str, names: &[&str]) -> bool {
     }
     let has_range = text.split(['[', '{']).skip(1).any(|bracketed| bracketed.starts_with(is_digit));
     let is_numbered_list = entries.len() > 1 && entries.iter().all(|entry| entry.contains(is_digit));
-    let is_joined = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
+    let are_all_parts_hosts = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
     has_range
         || is_numbered_list
-        || is_joined
+        || are_all_parts_hosts
         || text.contains('*')
         || entries.iter().any(|entry| resembles_host(entry, names))
 }
@@ -143,8 +149,9 @@ fn short_name(word: &str) -> &str {
 fn resembles_host(word: &str, names: &[&str]) -> bool {
     let host = word.rsplit('@').next().unwrap_or(word);
     let short = short_name(word);
-    let stem = |name: &str| name.replace(is_digit, "").trim_end_matches('-').to_ascii_lowercase();
-    let is_similar = || closest_match(short, names).is_some() || names.iter().any(|name| stem(name) == stem(short));
+    let strip_digits = |name: &str| name.replace(is_digit, "").trim_end_matches('-').to_ascii_lowercase();
+    let is_similar =
+        || closest_match(short, names).is_some() || names.iter().any(|name| strip_digits(name) == strip_digits(short));
     host.parse::<IpAddr>().is_ok()
         || names.iter().any(|name| name.eq_ignore_ascii_case(short))
         || (short.contains(is_digit) && is_similar())
@@ -160,9 +167,9 @@ mod tests {
 
     #[test]
     fn reason_after_hosts_may_resemble_a_name() {
-        let hosts = parse(&["node3".to_owned(), "gpu1".to_owned()]).unwrap();
-        assert!(check_reason("gpu", &hosts, None).is_ok());
-        assert!(check_reason("gpu1", &hosts, None).is_err());
+        let hosts = parse_hosts(&["node3".to_owned(), "gpu1".to_owned()]).unwrap();
+        assert!(reject_mistaken_reason("gpu", &hosts, None).is_ok());
+        assert!(reject_mistaken_reason("gpu1", &hosts, None).is_err());
     }
 
     #[test]

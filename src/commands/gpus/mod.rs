@@ -45,7 +45,11 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
             }
         }
     }
-    console.print(&if args.json { gpus::json(&rows) } else { gpus::table(&rows, console.style()) })?;
+    console.print(&if args.json {
+        gpus::format_json(&rows)
+    } else {
+        gpus::format_table(&rows, console.colour_style())
+    })?;
     if rows.is_empty() {
         return Err(no_gpus_error(args.free, &gpu_inventory(&table.hosts)));
     }

@@ -18,24 +18,25 @@ use crate::os::clock;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A slower reply is discarded, because the time from which its ages count is too uncertain.
-const REPLY_TIME_MAX: Duration = Duration::from_secs(2);
+const REPLY_LATENCY_MAX: Duration = Duration::from_secs(2);
 
 /// How many seconds the time of an event can differ between two replies: by rounding, and by a restart of the daemon,
 /// which moves its history by up to one sample interval. Close matches are paired first.
-const TOLERANCES: [u64; 2] = [3, 10];
+const TIME_TOLERANCES_SECONDS: [u64; 2] = [3, 10];
 
 /// Prints new events until interrupted, after those of the last `since` seconds. Only the first query must succeed.
 pub(super) fn run(query: &HostQuery, since: Option<u64>, is_json: bool, console: &Console) -> Result<Exit, Failure> {
     let (start, mut filter, mut is_connected) = (clock::now(), None, true);
     loop {
-        let asked_at = clock::now();
+        let requested_at = clock::now();
         match query.fetch_history(&HistoryQuery::Events) {
-            Ok(history) if clock::now().since(asked_at) <= REPLY_TIME_MAX => {
+            Ok(history) if clock::now().since(requested_at) <= REPLY_LATENCY_MAX => {
                 if !std::mem::replace(&mut is_connected, true) {
                     console.info("the daemon answers again");
                 }
-                let filter = filter.get_or_insert_with(|| NewEvents::new(start, asked_at, since, &history.events));
-                for event in filter.take(asked_at, history.events) {
+                let filter =
+                    filter.get_or_insert_with(|| NewEventFilter::new(start, requested_at, since, &history.events));
+                for event in filter.extract_new_events(requested_at, history.events) {
                     console.print(&format_line(&event, is_json))?;
                 }
             }
@@ -61,9 +62,9 @@ fn format_line(event: &LabEvent, is_json: bool) -> String {
 }
 
 /// An event without its time: host, kind and reason.
-type Content = (HostName, String, String);
+type EventContent = (HostName, String, String);
 
-fn content(event: &LabEvent) -> Content {
+fn event_content(event: &LabEvent) -> EventContent {
     (event.name.clone(), event.what.clone(), event.reason.clone())
 }
 
@@ -74,52 +75,53 @@ fn problem_name(event: &LabEvent) -> Option<String> {
 }
 
 /// Finds the new events in successive copies of the log. Times are in seconds after `start`.
-struct NewEvents {
+struct NewEventFilter {
     start: Timestamp,
     /// Earlier events are not new, even if backfill has only just added them.
-    earliest: i64,
+    earliest_new_event_time: i64,
     /// The times of the events in the previous reply, oldest first.
-    known: BTreeMap<Content, Vec<i64>>,
+    seen_event_times: BTreeMap<EventContent, Vec<i64>>,
     /// The last event printed for each host and problem. A daemon that has crashed finds the same changes again.
-    last_printed: BTreeMap<(HostName, Option<String>), Content>,
+    last_printed: BTreeMap<(HostName, Option<String>), EventContent>,
 }
 
-impl NewEvents {
+impl NewEventFilter {
     /// Treats the events of `log` as known, except those of the last `since` seconds.
     fn new(start: Timestamp, now: Timestamp, since: Option<u64>, log: &[LabEvent]) -> Self {
-        let earliest = 0_i64.saturating_sub_unsigned(since.unwrap_or(0) + TOLERANCES[1]);
-        let mut filter = Self { start, earliest, known: BTreeMap::new(), last_printed: BTreeMap::new() };
-        filter.remember(now, log.iter().filter(|event| since.is_none_or(|since| event.ago_seconds > since)));
+        let earliest_new_event_time = 0_i64.saturating_sub_unsigned(since.unwrap_or(0) + TIME_TOLERANCES_SECONDS[1]);
+        let mut filter =
+            Self { start, earliest_new_event_time, seen_event_times: BTreeMap::new(), last_printed: BTreeMap::new() };
+        filter.mark_events_seen(now, log.iter().filter(|event| since.is_none_or(|since| event.ago_seconds > since)));
         filter
     }
 
-    fn time_of(&self, now: Timestamp, event: &LabEvent) -> i64 {
+    fn event_time(&self, now: Timestamp, event: &LabEvent) -> i64 {
         (now.since(self.start).as_secs() as i64).saturating_sub_unsigned(event.ago_seconds)
     }
 
-    fn remember<'a>(&mut self, now: Timestamp, log: impl Iterator<Item = &'a LabEvent>) {
+    fn mark_events_seen<'a>(&mut self, now: Timestamp, log: impl Iterator<Item = &'a LabEvent>) {
         for event in log {
-            let time = self.time_of(now, event);
-            self.known.entry(content(event)).or_default().push(time);
+            let time = self.event_time(now, event);
+            self.seen_event_times.entry(event_content(event)).or_default().push(time);
         }
     }
 
     /// The events of `log`, fetched at `now`, that have not been seen before.
-    fn take(&mut self, now: Timestamp, log: Vec<LabEvent>) -> Vec<LabEvent> {
-        let mut previous = std::mem::take(&mut self.known);
-        self.remember(now, log.iter());
+    fn extract_new_events(&mut self, now: Timestamp, log: Vec<LabEvent>) -> Vec<LabEvent> {
+        let mut previous = std::mem::take(&mut self.seen_event_times);
+        self.mark_events_seen(now, log.iter());
         let mut unmatched = log;
-        for tolerance in TOLERANCES {
+        for tolerance in TIME_TOLERANCES_SECONDS {
             unmatched.retain(|event| {
-                let Some(times) = previous.get_mut(&content(event)) else { return true };
-                let position = times.iter().position(|time| time.abs_diff(self.time_of(now, event)) <= tolerance);
+                let Some(times) = previous.get_mut(&event_content(event)) else { return true };
+                let position = times.iter().position(|time| time.abs_diff(self.event_time(now, event)) <= tolerance);
                 position.map(|position| times.remove(position)).is_none()
             });
         }
         unmatched.retain(|event| {
-            let subject = (event.name.clone(), problem_name(event));
-            self.time_of(now, event) >= self.earliest
-                && self.last_printed.insert(subject, content(event)) != Some(content(event))
+            let host_and_problem = (event.name.clone(), problem_name(event));
+            self.event_time(now, event) >= self.earliest_new_event_time
+                && self.last_printed.insert(host_and_problem, event_content(event)) != Some(event_content(event))
         });
         unmatched
     }
@@ -139,46 +141,46 @@ mod tests {
         events.iter().map(event).collect()
     }
 
-    fn poll(filter: &mut NewEvents, seconds: u64, events: &[(u64, &str)]) -> Vec<String> {
-        let new = filter.take(START.after(Duration::from_secs(seconds)), log(events));
+    fn poll(filter: &mut NewEventFilter, seconds: u64, events: &[(u64, &str)]) -> Vec<String> {
+        let new = filter.extract_new_events(START.after(Duration::from_secs(seconds)), log(events));
         new.into_iter().map(|event| event.what).collect()
     }
 
     #[test]
-    fn old_events_are_printed_only_with_since() {
+    fn old_events_are_printed_only_with_since_option() {
         let events = [(100, "dead"), (2, "back")];
         for (since, expected) in [(None, &[][..]), (Some(50), &["back"]), (Some(100), &["dead", "back"])] {
-            let mut filter = NewEvents::new(START, START, since, &log(&events));
+            let mut filter = NewEventFilter::new(START, START, since, &log(&events));
             assert_eq!(poll(&mut filter, 0, &events), expected);
         }
     }
 
     #[test]
-    fn restart_shifts_times_without_repeating_events() {
-        let mut filter = NewEvents::new(START, START, None, &[]);
+    fn events_are_not_repeated_after_daemon_restart() {
+        let mut filter = NewEventFilter::new(START, START, None, &[]);
         assert_eq!(poll(&mut filter, 30, &[(20, "dead"), (10, "back")]), ["dead", "back"]);
         assert_eq!(poll(&mut filter, 60, &[(44, "dead"), (34, "back"), (1, "dead")]), ["dead"]);
         assert!(poll(&mut filter, 90, &[(68, "dead"), (58, "back"), (25, "dead")]).is_empty());
     }
 
     #[test]
-    fn flapping_host_with_evicted_events_loses_none() {
-        let mut filter = NewEvents::new(START, START, None, &log(&[(15, "dead"), (10, "back"), (5, "dead")]));
+    fn new_events_are_found_when_old_ones_leave_the_log() {
+        let mut filter = NewEventFilter::new(START, START, None, &log(&[(15, "dead"), (10, "back"), (5, "dead")]));
         assert_eq!(poll(&mut filter, 1, &[(11, "back"), (6, "dead"), (1, "back")]), ["back"]);
         assert_eq!(poll(&mut filter, 6, &[(11, "dead"), (6, "back"), (1, "dead")]), ["dead"]);
     }
 
     #[test]
-    fn changes_found_again_after_crash_are_skipped() {
-        let mut filter = NewEvents::new(START, START, None, &[]);
+    fn duplicate_events_after_daemon_crash_are_skipped() {
+        let mut filter = NewEventFilter::new(START, START, None, &[]);
         assert_eq!(poll(&mut filter, 30, &[(9, "warning disk: full"), (4, "dead")]), ["warning", "dead"]);
         assert!(poll(&mut filter, 60, &[]).is_empty());
         assert_eq!(poll(&mut filter, 99, &[(9, "warning disk: full"), (4, "dead"), (1, "back")]), ["back"]);
     }
 
     #[test]
-    fn backfilled_events_count_only_after_start() {
-        let mut filter = NewEvents::new(START, START, None, &[]);
+    fn late_added_events_from_before_start_are_skipped() {
+        let mut filter = NewEventFilter::new(START, START, None, &[]);
         assert_eq!(poll(&mut filter, 900, &[(5_000, "left"), (600, "dead")]), ["dead"]);
     }
 }

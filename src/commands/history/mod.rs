@@ -21,7 +21,7 @@ const RECENT_HISTORY_SECONDS: u64 = 600;
 pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     let since = args.since.as_deref().map(time::parse_seconds_ago).transpose()?;
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let table = query.fetch()?.table;
+    let table = query.fetch_host_table()?.table;
     let host_arg = args.host.to_string();
     let row = table.hosts.iter().find(|host| args.host.matches(host));
     // The history can have hosts that the table has dropped.
@@ -60,10 +60,16 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     } else if args.csv {
         history::csv(span)
     } else {
-        history::format_host(host, span, &history.events, &time::clock_formatter(), is_ascii_only(console))
+        history::format_host(
+            host,
+            span,
+            &history.events,
+            &time::seconds_ago_to_time_formatter(),
+            is_ascii_only(console),
+        )
     };
     console.print(&text)?;
-    report_gaps(&history, since, console);
+    report_history_gaps(&history, since, console);
     Ok(Exit::Success)
 }
 
@@ -75,7 +81,7 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
     }
     let mut history = fetch_history(&args.client, &HistoryQuery::Events, console)?;
     history.events.retain(|event| event.ago_seconds <= since.unwrap_or(u64::MAX));
-    let format_time = time::clock_formatter();
+    let format_time = time::seconds_ago_to_time_formatter();
     console.print(&if args.json {
         json::history(&history)
     } else {
@@ -87,7 +93,7 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
             format_time(since.unwrap_or(u64::MAX).min(history.since_seconds))
         ));
     }
-    report_gaps(&history, since, console);
+    report_history_gaps(&history, since, console);
     Ok(Exit::Success)
 }
 
@@ -100,12 +106,12 @@ pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: 
         let hint = history::short_history_warning(&history, u64::MAX).unwrap_or_default();
         return Err(Failure::new(
             Exit::NoEligibleHost,
-            format_args!("no history for {}", time::clock_formatter()(seconds_ago)),
+            format_args!("no history for {}", time::seconds_ago_to_time_formatter()(seconds_ago)),
             hint,
         ));
     }
     if console.is_stderr_terminal() {
-        console.info(format_args!("hosts at {}", time::clock_formatter()(seconds_ago)));
+        console.info(format_args!("hosts at {}", time::seconds_ago_to_time_formatter()(seconds_ago)));
     }
     console.print(&if args.json { json::history(&history) } else { history::format_past_snapshot(&history.hosts) })?;
     if let Some(backfill) = history
@@ -127,8 +133,8 @@ fn fetch_history(
 }
 
 /// Reports the periods that are missing or were fetched from a peer.
-fn report_gaps(history: &HistoryReply, since: Option<u64>, console: &Console) {
-    let format_time = time::clock_formatter();
+fn report_history_gaps(history: &HistoryReply, since: Option<u64>, console: &Console) {
+    let format_time = time::seconds_ago_to_time_formatter();
     for backfill in history.heard_from.iter().filter(|backfill| backfill.until_seconds <= since.unwrap_or(u64::MAX)) {
         let (from, until) = (format_time(backfill.from_seconds), format_time(backfill.until_seconds));
         console.info(format_args!("history from {from} to {until} was fetched from {}", backfill.name));
@@ -142,7 +148,7 @@ fn report_gaps(history: &HistoryReply, since: Option<u64>, console: &Console) {
 pub(super) fn is_ascii_only(console: &Console) -> bool {
     let locale =
         ["LC_ALL", "LC_CTYPE", "LANG"].iter().find_map(|name| env::var(name).ok().filter(|value| !value.is_empty()));
-    history::is_ascii(console.style(), &locale.unwrap_or_default())
+    history::is_ascii(console.colour_style(), &locale.unwrap_or_default())
 }
 
 impl HistoryField {

@@ -18,16 +18,16 @@ pub fn run(step: &HoldStep, console: &Console) -> Result<Exit, Failure> {
 
 fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> {
     match step {
-        HoldStep::Protocol => {
-            console.print(&format!("{}\n", bootstrap::HOLD_PROTOCOL_VERSION)).map_err(|failure| failure.message)?
-        }
+        HoldStep::Protocol => console
+            .print(&format!("{}\n", bootstrap::RESERVATION_PROTOCOL_VERSION))
+            .map_err(|failure| failure.message)?,
         HoldStep::Shell { ticket, command, unheld } => {
             let warn = |warning: &str| console.warn(warning);
             return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());
         }
         HoldStep::Supervise => supervisor::supervise()?,
         HoldStep::Terminal { program, arguments } => {
-            let (error, program) = (terminal::exec_in_session(program, arguments), program.display());
+            let (error, program) = (terminal::exec_in_new_session(program, arguments), program.display());
             let (exit, message) = match error.kind() {
                 ErrorKind::NotFound => (Exit::SshNotFound, format!("{program}: command not found")),
                 _ => (Exit::SshNotExecutable, format!("cannot execute {program}: {error}")),
@@ -35,8 +35,8 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
             Console::new("peermon run").info(message);
             return Ok(exit);
         }
-        HoldStep::Detach { assignment } => holder::detach(&serde_json::from_str(assignment)?)?,
-        HoldStep::Watch { assignment } => holder::watch(&serde_json::from_str(assignment)?)?,
+        HoldStep::Detach { assignment } => holder::spawn_detached_holder(&serde_json::from_str(assignment)?)?,
+        HoldStep::Watch { assignment } => holder::renew_until_job_ends(&serde_json::from_str(assignment)?)?,
     }
     Ok(Exit::Success)
 }

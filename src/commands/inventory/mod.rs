@@ -11,8 +11,8 @@ use args::InventoryArgs;
 
 /// Prints what Ansible asks for.
 pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
-    let question = HostQuery::with_defaults(&args.client, console)?;
-    let hosts = question.fetch_and_print_warnings(console)?.table.hosts;
+    let query = HostQuery::with_defaults(&args.client, console)?;
+    let hosts = query.fetch_and_print_warnings(console)?.table.hosts;
     for host in hosts.iter().filter(|host| inventory::has_reserved_keys(host)) {
         console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
     }

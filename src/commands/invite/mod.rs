@@ -32,7 +32,7 @@ const MAX_SHARED_SEEDS: usize = 5;
 pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     let settings = LoadedSettings::load(console)?;
     let daemon = settings.daemon(&args.client)?;
-    let (_, (status, table, checkup), warnings) =
+    let (_, (status, table, diagnostics), warnings) =
         settings.request(&daemon, |client| Ok((client.status()?, client.hosts()?, client.checkup()?)))?;
     warnings.iter().for_each(|warning| console.warn(warning));
     let seeds = seed_addresses(&table);
@@ -40,7 +40,8 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
         let hint = "run peermon doctor to find the cause";
         return Err(Failure::new(Exit::Failed, "this host has no address to advertise yet", hint));
     };
-    let ticket = JoinTicket { network: status.network.clone(), keys: read_keys(&status, &checkup)?, machines: seeds };
+    let ticket =
+        JoinTicket { network: status.network.clone(), keys: read_keys(&status, &diagnostics)?, machines: seeds };
     let ticket = serde_json::to_vec(&ticket).expect("strings and addresses serialise");
     let gossip_port = Port::try_from(status.port).unwrap_or(Port::GOSSIP);
     let (listener, port) = listen(local_address.ip(), args.listen, gossip_port)?;
@@ -51,7 +52,7 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
         expires_at: clock::now().after(Duration::from_secs(args.expire.into())),
         console,
     };
-    console.print_stderr(&instructions(args, &checkup, SocketAddr::new(local_address.ip(), port)));
+    console.print_stderr(&join_instructions(args, &diagnostics, SocketAddr::new(local_address.ip(), port)));
     console.print(&format!("{}\n", invitation.code))?;
     let attempts = invitation.serve(&listener);
     drop(listener);
@@ -61,17 +62,17 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
 /// This host, followed by a few fresh peers.
 fn seed_addresses(table: &HostTable) -> Vec<SocketAddr> {
     let local_hosts = table.hosts.iter().filter(|host| host.id == table.own && !host.address.is_unspecified());
-    let fresh = table.hosts.iter().filter(|host| host.id != table.own && host.state == HostState::Fresh);
+    let live_peers = table.hosts.iter().filter(|host| host.id != table.own && host.state == HostState::Fresh);
     let Some(local_address) = local_hosts.map(|host| SocketAddr::new(host.address, host.port)).next() else {
         return Vec::new();
     };
-    let others = fresh.map(|host| SocketAddr::new(host.address, host.port));
+    let others = live_peers.map(|host| SocketAddr::new(host.address, host.port));
     [local_address].into_iter().chain(others).take(MAX_SHARED_SEEDS).collect()
 }
 
 /// Reads the daemon's keys with the invoking user's permissions.
-fn read_keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Failure> {
-    let path = Path::new(OsStr::from_bytes(&checkup.key.path));
+fn read_keys(status: &DaemonStatus, diagnostics: &Checkup) -> Result<Vec<String>, Failure> {
+    let path = Path::new(OsStr::from_bytes(&diagnostics.key.path));
     if !status.keyed {
         let message = "this network is open, so there is no key to share";
         let key_path = shell::quote_path(path);
@@ -79,9 +80,9 @@ fn read_keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Fa
             format!("join it with ./install.sh --open --join HOST, or create a key with peermon keygen {key_path}");
         return Err(Failure::new(Exit::Usage, message, hint));
     }
-    let realm = if checkup.private { DaemonScope::User } else { DaemonScope::System };
-    let trusted = daemon::trusted_owners(realm, privileges::current_uid());
-    let text = match secret::read(path, trusted, |text| Keyring::parse(text).is_ok()) {
+    let scope = if diagnostics.private { DaemonScope::User } else { DaemonScope::System };
+    let allowed_key_owners = daemon::trusted_owners(scope, privileges::current_uid());
+    let text = match secret::read(path, allowed_key_owners, |text| Keyring::parse(text).is_ok()) {
         Ok(Some(text)) => text,
         Ok(None) => return Err(key_file_failure(&FilesError::NoKeyFile(path.to_owned()))),
         Err(error @ SecretError::Unreadable { .. }) => {
@@ -123,13 +124,13 @@ fn listen(local_ip: IpAddr, requested_port: Option<Port>, gossip_port: Port) -> 
     Err(Failure::new(Exit::Usage, message, "stop the other invitation, if any, or choose a port with --listen PORT"))
 }
 
-fn instructions(args: &InviteArgs, checkup: &Checkup, address: SocketAddr) -> String {
+fn join_instructions(args: &InviteArgs, diagnostics: &Checkup, address: SocketAddr) -> String {
     let host = match address {
         _ if address.port() != Port::GOSSIP.get() => address.to_string(),
         SocketAddr::V6(v6) => format!("[{}]", v6.ip()),
         SocketAddr::V4(v4) => v4.ip().to_string(),
     };
-    let (sudo, user) = if checkup.private { ("", " --user") } else { ("sudo ", "") };
+    let (sudo, user) = if diagnostics.private { ("", " --user") } else { ("sudo ", "") };
     let intro =
         if args.uses == 1 { "On the new host".to_owned() } else { format!("On each of the {} new hosts", args.uses) };
     let validity = match (args.expire / 60, args.expire % 60) {

@@ -16,7 +16,7 @@ use super::invite::args::{Inviter, JoinArgs};
 use super::keygen;
 use super::settings::args::SettingsFileArgs;
 use super::settings::{SettingsFile, write_failure};
-use super::setup::add_lines;
+use super::setup::append_missing_lines;
 use crate::admin::deploy::invitation::JoinTicket;
 use crate::admin::deploy::invitation::client::fetch_join_ticket;
 use crate::cli::console::Console;
@@ -45,7 +45,7 @@ const MAX_PROMPTS: u32 = 5;
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     let scope = if args.user || privileges::current_uid() != 0 { DaemonScope::User } else { DaemonScope::System };
     let target = JoiningDaemonConfig::for_scope(scope)?;
-    let needs_restart = target.join(&args.host, args.replace || target.is_standalone(), console)?;
+    let needs_restart = target.join(&args.host, args.replace || target.has_no_seeds_or_peers(), console)?;
     match target.connect_daemon() {
         Some((_, pid)) if needs_restart => {
             let message = format!("the network name changed; restart the daemon (process {pid}) to finish joining");
@@ -94,19 +94,19 @@ impl JoiningDaemonConfig {
 
     /// Describes who has access if the network has no key.
     pub fn describe_keyless_access(&self) -> String {
-        let audience = match valid_ips::read(self.valid_ips_path(), AllowedFileTypes::Any) {
+        let allowed_hosts_text = match valid_ips::read(self.valid_ips_path(), AllowedFileTypes::Any) {
             Ok((list, _)) if list.follows_interfaces() => "anyone on this host's local networks".to_owned(),
             Ok((list, _)) if !list.is_empty() => {
                 format!("anyone with an address listed in {}", self.valid_ips_path().display())
             }
             Ok(_) | Err(_) => format!("anyone who can reach UDP port {}", self.settings.port),
         };
-        format!("{audience} can join it, read metrics and forge them")
+        format!("{allowed_hosts_text} can join it, read metrics and forge them")
     }
 
     /// Whether the daemon has no seeds and no peers, as after a fresh installation. Its key can then be replaced
     /// safely.
-    fn is_standalone(&self) -> bool {
+    fn has_no_seeds_or_peers(&self) -> bool {
         let has_no_seeds = match seeds::read(self.seeds_path(), AllowedFileTypes::Any, self.settings.port) {
             Ok((seeds, _)) => seeds.is_empty(),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
@@ -183,7 +183,7 @@ impl JoiningDaemonConfig {
             };
             seeds.insert(0, inviter_seed);
         }
-        add_lines(self.seeds_path(), &seeds, || Ok(()))?;
+        append_missing_lines(self.seeds_path(), &seeds, || Ok(()))?;
         let mut file = SettingsFile::open(&SettingsFileArgs { user: self.scope == DaemonScope::User, file: None })?;
         let network_changed = network != self.settings.network;
         if network_changed {
@@ -198,7 +198,7 @@ impl JoiningDaemonConfig {
 
     /// Connects to the daemon that uses this configuration.
     fn connect_daemon(&self) -> Option<(Client, Pid)> {
-        let RuntimeDirs { session, detached, system } =
+        let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, system } =
             RuntimeDirs::for_user(&self.environment, privileges::current_uid());
         let dirs = match self.scope {
             DaemonScope::System => vec![system],

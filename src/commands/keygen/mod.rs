@@ -10,7 +10,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::{Keyring, new_key_file};
 use crate::config::paths::DaemonScope;
-use crate::config::{DaemonConfigSources, Environment, FileSettings, FileSource};
+use crate::config::{DaemonConfigSources, DefaultOrExplicitPath, Environment, FileSettings};
 use crate::daemon::{self, FilesError, files_hint};
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
@@ -30,7 +30,7 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
         if Environment::of_process().is_in_own_folder(&args.file) {
             atomic_file::create_parent_dirs(&args.file).map_err(|error| write_failure(&args.file, &error))?;
         }
-        atomic_file::create(&args.file, &text, key_file_group(&args.file))
+        atomic_file::create_secret_file(&args.file, &text, key_file_group(&args.file))
             .map_err(|error| write_failure(&args.file, &error))?;
     }
     Ok(Exit::Success)
@@ -41,7 +41,7 @@ fn check_key_files(paths: &[PathBuf]) -> Result<Exit, Failure> {
     let trusted = daemon::trusted_owners(DaemonScope::System, privileges::current_uid());
     let mut first: Option<Keyring> = None;
     for path in paths {
-        let keyring = daemon::load_keyring(&FileSource::Explicit(path.clone()), trusted)
+        let keyring = daemon::load_keyring(&DefaultOrExplicitPath::Explicit(path.clone()), trusted)
             .map_err(|error| unusable_key_failure(path, &error))?;
         let Some(keyring) = keyring else { continue };
         if first.as_ref().is_some_and(|first| !first.shares_key_with(&keyring)) {
@@ -59,7 +59,8 @@ fn unusable_key_failure(path: &Path, error: &FilesError) -> Failure {
     let not_a_key_detail = match error {
         FilesError::Key { error, .. } => Some(format!(" ({error})")),
         FilesError::Secret(
-            SecretError::TooPermissive { is_key: false, .. } | SecretError::WrongOwner { is_key: false, .. },
+            SecretError::TooPermissive { contains_key: false, .. }
+            | SecretError::WrongOwner { contains_key: false, .. },
         ) => Some(String::new()),
         _ => None,
     };

@@ -11,7 +11,7 @@ use nix::unistd::gethostname;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, HostTableReply, report_placements};
+use crate::cli::host_query::{HostQuery, HostTableReply, report_job_placements};
 use crate::cli::render::deepspeed::{self, GpuSelection};
 use crate::cli::render::host_naming::{self, HostNameProblem, NameResolutionContext};
 use crate::cli::render::hostfile::{self, HostfileFormat};
@@ -40,7 +40,7 @@ const MAX_NAMES_IN_MESSAGE: usize = 8;
 
 /// Runs the command.
 pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
-    let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPIGEN_STEP_KIB, console)?;
+    let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPI_MEMORY_STEP_KIB, console)?;
     let format = resolve_format(args, &query.settings)?;
     let slots = resolve_slots(args)?;
     let request = slot_request_from_args(args)?;
@@ -53,11 +53,16 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     if slots == SlotsPerHost::PerFreeGpu {
         query.add_filter("gpus_free >= 1");
     }
-    let mut reserver =
+    let mut gpu_requester =
         ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), ReservationPurpose::Listing);
     let HostTableReply { mut client, table: host_table, .. } = if args.wait.is_some() {
         let count = if let SlotRequest::Hosts(count) = request { count } else { 1 };
-        reserver.wait_for_hosts(&mut query, count, |hosts| assign_slots(hosts, request, slots).shortfall, console)?
+        gpu_requester.wait_for_hosts(
+            &mut query,
+            count,
+            |hosts| assign_slots(hosts, request, slots).shortfall,
+            console,
+        )?
     } else {
         query.fetch_and_print_warnings(console)?
     };
@@ -69,31 +74,31 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         SlotRequest::Cpus(_) | SlotRequest::CpusExactly(_) => None,
     };
     query.check_enough_hosts(&ranking, &host_table, requested_hosts)?;
-    let SlotAssignment { hosts: shares, shortfall: missing } = assign_slots(&ranking.eligible, request, slots);
-    if let Some(failure) = shortfall_error(&shares, missing, request) {
+    let SlotAssignment { hosts: slots_by_host, shortfall: missing } = assign_slots(&ranking.eligible, request, slots);
+    if let Some(failure) = shortfall_error(&slots_by_host, missing, request) {
         if query.is_strict() {
             return Err(failure);
         }
         console.warn(&failure.message);
     }
-    let rows: Vec<&HostView> = shares.iter().map(|share| share.host).collect();
+    let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
     if args.verbose {
         let fields = table::columns(&[], naming, &host_table.hosts);
         if args.info {
-            console.print(&table::hosts(&rows, &fields, console.style()))?;
+            console.print(&table::hosts(&rows, &fields, console.colour_style()))?;
             return Ok(Exit::Success);
         }
         console.print_stderr(&table::hosts(&rows, &fields, render::ColourStyle::Plain));
     }
-    let host_entries = host_entries_for(&rows, &host_table, format, naming, args, console)?;
-    warn_if_slots_count_threads(&shares, slots, format, console);
-    let mut output_shares = shares.clone();
-    let include = if format == HostfileFormat::DeepSpeed {
-        select_gpus(&mut output_shares, &host_entries, &reserver, args, console)?
+    let host_entries = hostfile_entries(&rows, &host_table, format, naming, args, console)?;
+    warn_if_slots_are_hyperthreads(&slots_by_host, slots, format, console);
+    let mut output_slots = slots_by_host.clone();
+    let deepspeed_include_arg = if format == HostfileFormat::DeepSpeed {
+        select_gpus(&mut output_slots, &host_entries, &gpu_requester, args, console)?
     } else {
         None
     };
-    let text = hostfile::format_hostfile(&output_shares, &host_entries, format);
+    let text = hostfile::format_hostfile(&output_slots, &host_entries, format);
     if to_stdout {
         console.print(&text)?;
     } else {
@@ -103,10 +108,10 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
             console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
         }
     }
-    match include {
-        Some(include) if args.print_include => console.print(&format!("{include}\n"))?,
-        Some(include) => console.warn(format_args!(
-            "the slots also cover GPUs that are busy or do not match; run deepspeed with --include {include} \
+    match deepspeed_include_arg {
+        Some(deepspeed_include_arg) if args.print_include => console.print(&format!("{deepspeed_include_arg}\n"))?,
+        Some(deepspeed_include_arg) => console.warn(format_args!(
+            "the slots also cover GPUs that are busy or do not match; run deepspeed with --include {deepspeed_include_arg} \
              (scripts can use --print-include)"
         )),
         None => {}
@@ -115,29 +120,33 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         return Ok(Exit::Success);
     }
     if !args.no_pending {
-        report_placements(&mut client, shares.iter().map(|share| (share.host, share.pending_job_count())));
+        report_job_placements(
+            &mut client,
+            slots_by_host.iter().map(|host_slots| (host_slots.host, host_slots.pending_job_count())),
+        );
     }
     Ok(Exit::Success)
 }
 
 /// Sets the slot counts for DeepSpeed. Returns the value of its `--include` if that is needed or was requested.
 fn select_gpus(
-    shares: &mut [HostSlots<'_>],
+    slots_by_host: &mut [HostSlots<'_>],
     names: &[String],
-    reserver: &ReservationRequester,
+    gpu_requester: &ReservationRequester,
     args: &MpigenArgs,
     console: &Console,
 ) -> Result<Option<String>, Failure> {
     let request = args.choose.gpu.as_ref();
     let mut selections = Vec::new();
-    for share in shares {
-        let count = share.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
+    for host_slots in slots_by_host {
+        let count = host_slots.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
         let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
-        let selection = GpuSelection::new(share.host, request, count, reserver.granted_gpus(share.host.id));
-        if let Some(caveat) = selection.caveat {
-            console.warn(format_args!("DeepSpeed may use the wrong GPUs on {}: {caveat}", share.host.name));
+        let selection =
+            GpuSelection::new(host_slots.host, request, count, gpu_requester.granted_gpus(host_slots.host.id));
+        if let Some(caveat) = selection.selection_warning {
+            console.warn(format_args!("DeepSpeed may use the wrong GPUs on {}: {caveat}", host_slots.host.name));
         }
-        share.slots = Some(selection.slots());
+        host_slots.slots = Some(selection.slot_count());
         selections.push(selection);
     }
     if !args.print_include && !selections.iter().any(GpuSelection::needs_include_argument) {
@@ -150,27 +159,32 @@ fn select_gpus(
 }
 
 /// Warns if the slots count hardware threads although the launcher or the user expects cores.
-fn warn_if_slots_count_threads(
-    shares: &[HostSlots<'_>],
+fn warn_if_slots_are_hyperthreads(
+    slots_by_host: &[HostSlots<'_>],
     slots: SlotsPerHost,
     format: HostfileFormat,
     console: &Console,
 ) {
     let names = |is_affected: fn(&HostSlots<'_>) -> bool| {
-        let hosts: Vec<&HostView> = shares.iter().filter(|share| is_affected(share)).map(|share| share.host).collect();
+        let hosts: Vec<&HostView> = slots_by_host
+            .iter()
+            .filter(|host_slots| is_affected(host_slots))
+            .map(|host_slots| host_slots.host)
+            .collect();
         (!hosts.is_empty()).then(|| list_names(&hosts))
     };
     if slots == SlotsPerHost::PerCpu
         && format == HostfileFormat::OpenMpi
-        && let Some(names) =
-            names(|share| physical_cores::from_host(share.host).is_some_and(|cores| cores < share.pending_job_count()))
+        && let Some(names) = names(|host_slots| {
+            physical_cores::from_host(host_slots.host).is_some_and(|cores| cores < host_slots.pending_job_count())
+        })
     {
         console.warn(format_args!(
             "-q counts hardware threads on {names}, but Open MPI binds to cores; use -s cores, or mpirun --use-hwthread-cpus"
         ));
     }
     if slots == SlotsPerHost::PerCore
-        && let Some(names) = names(|share| physical_cores::from_host(share.host).is_none())
+        && let Some(names) = names(|host_slots| physical_cores::from_host(host_slots.host).is_none())
     {
         console.warn(format_args!("physical cores are unknown on {names}; counting hardware threads there"));
     }
@@ -217,7 +231,7 @@ fn slot_request_from_args(args: &MpigenArgs) -> Result<SlotRequest, Failure> {
 }
 
 /// The name or address to write for each host. Warns about those that a launcher may mishandle.
-fn host_entries_for(
+fn hostfile_entries(
     hosts: &[&HostView],
     table: &HostTable,
     format: HostfileFormat,
@@ -226,12 +240,12 @@ fn host_entries_for(
     console: &Console,
 ) -> Result<Vec<String>, Failure> {
     let name_context = match naming {
-        HostNamingMode::Names => gather_name_context(hosts, format),
+        HostNamingMode::Names => resolve_host_names(hosts, format),
         HostNamingMode::Addresses => NameResolutionContext::default(),
     };
     let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_context);
     let mut hosts_by_problem: BTreeMap<HostNameProblem, Vec<&HostView>> = BTreeMap::new();
-    let mut unwritable = Vec::new();
+    let mut unsupported_hosts = Vec::new();
     let mut hosts_by_entry: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
     for (host, entry) in hosts.iter().zip(&entries) {
         if let Some(problem) = entry.problem {
@@ -239,11 +253,15 @@ fn host_entries_for(
         }
         match &entry.text {
             Some(text) => hosts_by_entry.entry(text).or_default().push(host),
-            None => unwritable.push(*host),
+            None => unsupported_hosts.push(*host),
         }
     }
-    if !unwritable.is_empty() {
-        return Err(unsupported_address_error(&unwritable, format, hosts_by_problem.keys().next_back().copied()));
+    if !unsupported_hosts.is_empty() {
+        return Err(unsupported_address_error(
+            &unsupported_hosts,
+            format,
+            hosts_by_problem.keys().next_back().copied(),
+        ));
     }
     for (problem, hosts) in &hosts_by_problem {
         let names = list_names(hosts);
@@ -280,11 +298,11 @@ fn host_entries_for(
     Ok(entries.into_iter().filter_map(|entry| entry.text).collect())
 }
 
-fn gather_name_context(hosts: &[&HostView], format: HostfileFormat) -> NameResolutionContext {
+fn resolve_host_names(hosts: &[&HostView], format: HostfileFormat) -> NameResolutionContext {
     NameResolutionContext {
         local_name: gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
         local_ids: hosts.iter().filter(|host| is_local(host.address)).map(|host| host.id).collect(),
-        resolved: resolver::resolve_all(host_naming::names_to_look_up(hosts, format), LOOKUP_TIMEOUT),
+        addresses_by_name: resolver::resolve_all(host_naming::names_to_look_up(hosts, format), LOOKUP_TIMEOUT),
     }
 }
 
@@ -308,9 +326,9 @@ fn list_names(hosts: &[&HostView]) -> String {
     names.join(", ") + &suffix
 }
 
-fn shortfall_error(shares: &[HostSlots<'_>], missing: u32, request: SlotRequest) -> Option<Failure> {
+fn shortfall_error(slots_by_host: &[HostSlots<'_>], missing: u32, request: SlotRequest) -> Option<Failure> {
     let (available, requested, unit) = match request {
-        SlotRequest::Hosts(count) => (shares.len() as u64, count as u64, "hosts"),
+        SlotRequest::Hosts(count) => (slots_by_host.len() as u64, count as u64, "hosts"),
         SlotRequest::Cpus(count) | SlotRequest::CpusExactly(count) => {
             (u64::from(count - missing), u64::from(count), "CPUs")
         }

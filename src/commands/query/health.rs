@@ -7,13 +7,13 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::units;
 use crate::cli::settings::client_failure;
 use crate::client::{Client, ClientError, DaemonSelector};
-use crate::config::client::DaemonSelectionLayer;
+use crate::config::client::DaemonPortOrSocket;
 use crate::config::{Environment, FileSettings};
 
 /// Exits with 3 if the daemon does not answer or its gossip has stalled. No other code calls for a restart.
 pub(crate) fn run(args: &ClientArgs) -> Result<Exit, Failure> {
     let environment = Environment::of_process();
-    let flags = DaemonSelectionLayer { port: args.port, socket: args.socket.clone() };
+    let flags = DaemonPortOrSocket { port: args.port, socket: args.socket.clone() };
     let daemon = DaemonSelector::resolve(flags, &environment, &FileSettings::default().client).map_err(|error| {
         let hint = format!("correct or unset {}", error.variable);
         Failure::new(Exit::Usage, error, hint)

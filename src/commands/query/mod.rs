@@ -44,7 +44,7 @@ enum Format {
 }
 
 /// The host selection and output options.
-struct Listing {
+struct HostListPrinter {
     format: Format,
     /// Whether hosts are shown by name or address.
     naming: HostNamingMode,
@@ -59,7 +59,7 @@ struct Listing {
 /// Runs the query and prints the result.
 pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
     if args.fields.iter().any(|field| matches!(field, FieldArg::Help)) {
-        console.print(&facts::help())?;
+        console.print(&facts::field_list_help())?;
         return Ok(Exit::Success);
     }
     if (args.checks || args.max_down.is_some()) && monitoring_format(&args).is_none() {
@@ -94,28 +94,33 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         let format = status::StatusFormat::from_args(&args, console)?;
         Box::new(move || status::fetch_status(&settings, &daemon, format))
     } else {
-        let mut listing = Listing::new(&args, console)?;
-        let reserved_reply = Cell::new(None);
+        let mut listing = HostListPrinter::new(&args, console)?;
+        let reply_after_waiting = Cell::new(None);
         if args.wait.is_some() {
-            let mut reserver = ReservationRequester::new(
+            let mut gpu_requester = ReservationRequester::new(
                 args.choose.gpu.as_ref(),
                 to_wait_limit(args.wait),
                 ReservationPurpose::Listing,
             );
             let host_count = listing.count.unwrap_or(1);
-            reserved_reply.set(Some(reserver.wait_for_hosts(&mut listing.query, host_count, |_| 0, console)?));
+            reply_after_waiting.set(Some(gpu_requester.wait_for_hosts(
+                &mut listing.query,
+                host_count,
+                |_| 0,
+                console,
+            )?));
         }
         // Reminders are only for interactive use.
         let is_interactive = interval.is_none() && console.is_stderr_terminal();
         Box::new(move || {
-            let mut reply = reserved_reply.take().map_or_else(|| listing.query.fetch(), Ok)?;
+            let mut reply = reply_after_waiting.take().map_or_else(|| listing.query.fetch_host_table(), Ok)?;
             let environment = &listing.query.settings.environment;
             reply.warnings.extend(
                 is_interactive.then(|| reminder::missing_cluster_key_warning(&mut reply.client, environment)).flatten(),
             );
-            let older_hosts =
+            let old_version_warning =
                 is_interactive.then(|| reminder::old_version_hosts_warning(&reply.table.hosts, environment)).flatten();
-            reply.warnings.extend(older_hosts);
+            reply.warnings.extend(old_version_warning);
             Ok(listing.render(reply))
         })
     };
@@ -130,7 +135,7 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
 fn local_host_matches(filter: &Filter, args: &QueryArgs, console: &Console) -> Result<bool, Failure> {
     let choose = ChooseArgs { filters: vec![filter.clone()], ..args.choose.clone() };
     let query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = query.fetch()?.table;
+    let table = query.fetch_host_table()?.table;
     let local_host = table.hosts.iter().find(|host| host.id == table.own);
     Ok(local_host.is_some_and(|local_host| filter.evaluate(local_host) == Some(true)))
 }
@@ -138,7 +143,7 @@ fn local_host_matches(filter: &Filter, args: &QueryArgs, console: &Console) -> R
 /// Completion candidates, one per line.
 fn completion_candidates(kind: CompletionKind, args: &QueryArgs, console: &Console) -> Result<String, Failure> {
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let hosts = || query.fetch().map(|reply| reply.table.hosts).unwrap_or_default();
+    let hosts = || query.fetch_host_table().map(|reply| reply.table.hosts).unwrap_or_default();
     let label_keys = || hosts().into_iter().flat_map(|host| host.labels).map(|label| label.key().to_owned());
     let candidates: BTreeSet<String> = match kind {
         CompletionKind::Pool => query.settings.files.pool.0.keys().cloned().collect(),
@@ -148,13 +153,13 @@ fn completion_candidates(kind: CompletionKind, args: &QueryArgs, console: &Conso
             .map(|field| field.name.to_owned())
             .chain(label_keys().map(|key| format!("label.{key}")))
             .collect(),
-        CompletionKind::Gpu => hosts().iter().flat_map(gpu_requests).collect(),
+        CompletionKind::Gpu => hosts().iter().flat_map(gpu_option_completions).collect(),
     };
     Ok(candidates.into_iter().map(|candidate| candidate + "\n").collect())
 }
 
 /// Values of `--gpu` that `host` can satisfy: counts, and models in a form that needs no quotes.
-fn gpu_requests(host: &HostView) -> Vec<String> {
+fn gpu_option_completions(host: &HostView) -> Vec<String> {
     let gpus = facts::Gpus::from_host(host).map(|gpus| gpus.list).unwrap_or_default();
     let models =
         gpus.iter().map(|gpu| gpu.model.to_ascii_lowercase().replace(|char: char| !char.is_ascii_alphanumeric(), "-"));
@@ -174,13 +179,13 @@ fn watch_interval(Seconds(watch_interval): Seconds) -> Result<Duration, Failure>
     Ok(watch_interval)
 }
 
-impl Listing {
+impl HostListPrinter {
     fn new(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
         let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
         Ok(Self {
             format: resolve_format(args, console)?,
             naming: naming(args),
-            style: console.style(),
+            style: console.colour_style(),
             query,
             count: args.num.map(|Count(count)| count as usize),
             sort: args.sort.clone(),
@@ -219,7 +224,7 @@ impl Listing {
         };
         let isolated_warning =
             "the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'";
-        let blocked_warning = |blocked: &BlockedOperation| {
+        let format_blocked_io_warning = |blocked: &BlockedOperation| {
             format!(
                 "{} has been blocked for {}; run 'peermon status'",
                 blocked.what,
@@ -227,7 +232,7 @@ impl Listing {
             )
         };
         warnings.extend(table.isolated.then(|| isolated_warning.to_owned()));
-        warnings.extend(table.hanging.iter().map(blocked_warning));
+        warnings.extend(table.hanging.iter().map(format_blocked_io_warning));
         let explanation = self.query.explanation(&ranking, self.naming);
         let shortfall = self.shortfall_error(rows.len(), eligible, &ranking, &table);
         RenderedOutput { text, explanation, warnings, incomplete_result_error: shortfall }
@@ -248,8 +253,12 @@ impl Listing {
         if let Some((_, reason)) = local_exclusion {
             return Some(no_eligible_host_error(format_args!("this host is not eligible ({reason})"), table));
         }
-        let counts =
-            HostCounts { eligible, rows, min_hosts: usize::from(!self.include_unavailable), requested: self.count };
+        let counts = HostCounts {
+            eligible,
+            listed_host_count: rows,
+            min_hosts: usize::from(!self.include_unavailable),
+            requested: self.count,
+        };
         self.query.host_shortage_error(&counts, ranking, table)
     }
 }
@@ -291,7 +300,7 @@ fn resolve_format(args: &QueryArgs, console: &Console) -> Result<Format, Failure
             FieldArg::Field(field) => Some(*field),
         })
         .collect();
-    let or_all_fields = |fields: Vec<Field>| if fields.is_empty() { FIELDS.to_vec() } else { fields };
+    let all_fields_if_empty = |fields: Vec<Field>| if fields.is_empty() { FIELDS.to_vec() } else { fields };
     let is_interactive = console.is_terminal() && args.write.is_none();
     let output = match (args.json, args.output) {
         (true, _) => OutputFormat::Json,
@@ -307,8 +316,8 @@ fn resolve_format(args: &QueryArgs, console: &Console) -> Result<Format, Failure
             "use --output csv for machine-readable columns",
         )),
         OutputFormat::Names => Ok(Format::Names(naming)),
-        OutputFormat::Json => Ok(Format::Json(or_all_fields(fields))),
-        OutputFormat::Csv => Ok(Format::Csv(or_all_fields(fields))),
+        OutputFormat::Json => Ok(Format::Json(all_fields_if_empty(fields))),
+        OutputFormat::Csv => Ok(Format::Csv(all_fields_if_empty(fields))),
         // `monitoring::run` handles these before a query is built.
         OutputFormat::Nagios | OutputFormat::Checkmk => Ok(Format::Count),
     }

@@ -15,7 +15,7 @@ use crate::scheduler::placement::Policy;
 
 /// Prints a result line even on errors, because monitoring systems read only stdout.
 pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
-    let (state, text) = evaluate(format, args, console).unwrap_or_else(|failure| {
+    let (state, text) = evaluate_cluster_health(format, args, console).unwrap_or_else(|failure| {
         (MonitoringState::Unknown, format_status_line(format, MonitoringState::Unknown, &failure.message, None))
     });
     console.print(&text)?;
@@ -34,7 +34,7 @@ pub(crate) fn report_usage_error(failure: &Failure, console: &Console) -> Result
     Ok(Exit::NoDaemon)
 }
 
-fn evaluate(
+fn evaluate_cluster_health(
     format: MonitoringFormat,
     args: &QueryArgs,
     console: &Console,
@@ -47,7 +47,7 @@ fn evaluate(
         ));
     }
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = query.fetch()?.table;
+    let table = query.fetch_host_table()?.table;
     if table.isolated {
         let state = MonitoringState::Critical;
         return Ok((state, format_status_line(format, state, "this host has lost contact with all peers", None)));

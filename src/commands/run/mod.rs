@@ -8,14 +8,14 @@ use std::{env, process};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::Count;
-use crate::launch::job::caller::foreground::{self, SingleOrMultiRank};
+use crate::launch::job::caller::foreground::{self, JobRankMode};
 use crate::launch::job::caller::signals::SignalRelay;
 use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::caller::terminal;
 use crate::launch::launcher::add_port_hint;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use args::RunArgs;
-use prepare::{JobLaunchMode, exit_timeout, prepare_job};
+use prepare::{JobLaunchMode, exit_timeout_after_signal, prepare_job};
 
 /// Runs the job and exits with its status. Returns only if peermon itself fails.
 pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
@@ -33,7 +33,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         console,
     )?;
     plan.port_forwards.clone_from(&args.forwards);
-    plan.announces_host = args.job.verbose || console.is_stderr_terminal();
+    plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {
         let is_shell = plan.spec.command.is_empty();
         if is_shell {
@@ -45,13 +45,13 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         }
     }
     let gpus = args.job.choose.gpu.as_ref();
-    let shape = host_count.map_or(SingleOrMultiRank::Single, |_| SingleOrMultiRank::Ranks {
-        gpus_per_host: gpus.map(|request| request.count),
-    });
+    let rank_layout = host_count
+        .map_or(JobRankMode::Single, |_| JobRankMode::Ranks { gpus_per_host: gpus.map(|request| request.count) });
     let wait_limit = to_wait_limit((!args.no_wait).then_some(args.wait.flatten()));
-    let reserver =
+    let gpu_requester =
         ReservationRequester::new(gpus, wait_limit, ReservationPurpose::Job).with_host_count(host_count.unwrap_or(1));
-    let signals = SignalRelay::install(exit_timeout(&plan), console).map_err(io_failure("handle signals"))?;
-    let status = foreground::run(&plan, shape, launcher, reserver, &signals)?;
-    Ok(signals.finish(status, console))
+    let signals =
+        SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_failure("handle signals"))?;
+    let status = foreground::run(&plan, rank_layout, launcher, gpu_requester, &signals)?;
+    Ok(signals.print_error_and_get_exit_code(status, console))
 }

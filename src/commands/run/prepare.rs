@@ -10,10 +10,10 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::config::values::WaitTime;
-use crate::launch::job::caller::environment::{self, CallerContext};
+use crate::launch::job::caller::environment::{self, CallerEnvironment};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_failure;
-use crate::launch::job::frames::{self, JobSpec, Role};
+use crate::launch::job::frames::{self, JobRole, JobSpec};
 use crate::launch::launcher::Launcher;
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::options::SshOptions;
@@ -41,7 +41,7 @@ pub(crate) enum JobLaunchMode {
 pub(crate) fn prepare_job<'a>(
     args: &JobArgs,
     WaitTime(lost_after): WaitTime,
-    usage: JobLaunchMode,
+    launch_mode: JobLaunchMode,
     console: &'a Console,
 ) -> Result<(JobPlan, Launcher<'a>), Failure> {
     environment::hide_values_from_argv(&args.env, args.command.len())
@@ -53,14 +53,19 @@ pub(crate) fn prepare_job<'a>(
             "",
         ));
     }
-    reject_value_after_ranking_flag(args)?;
-    let context = CallerContext::capture(&args.env, matches!(usage, JobLaunchMode::Ranks(_))).map_err(|name| {
-        Failure::new(Exit::Usage, format!("--env: {name} is not set"), format!("export it, or use --env {name}=VALUE"))
-    })?;
+    reject_value_after_cpu_or_mem(args)?;
+    let context =
+        CallerEnvironment::capture(&args.env, matches!(launch_mode, JobLaunchMode::Ranks(_))).map_err(|name| {
+            Failure::new(
+                Exit::Usage,
+                format!("--env: {name} is not set"),
+                format!("export it, or use --env {name}=VALUE"),
+            )
+        })?;
     let directory =
         environment::working_directory(args.chdir.as_deref()).map_err(io_failure("find the current directory"))?;
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let is_concurrent = !matches!(usage, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
+    let is_concurrent = !matches!(launch_mode, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
     if is_concurrent {
         // Each login needs three descriptors. If this fails, starting ssh reports the limit.
         let _ = getrlimit(Resource::RLIMIT_NOFILE)
@@ -74,8 +79,8 @@ pub(crate) fn prepare_job<'a>(
         lost_after,
         grace: args.grace.0,
         nice: 0,
-        role: Role::Single,
-        version: frames::VERSION,
+        role: JobRole::Single,
+        version: frames::PROTOCOL_VERSION,
         process: None,
         terminal: None,
         hide_reserved_gpus: None,
@@ -87,10 +92,10 @@ pub(crate) fn prepare_job<'a>(
         daemon: query.daemon.clone(),
         gpus_by_uuid: args.gpu_uuid,
         port_forwards: Vec::new(),
-        is_concurrent,
-        is_watched: console.is_terminal(),
-        announces_host: false,
-        has_printed_export_notice: AtomicBool::new(false),
+        has_concurrent_logins: is_concurrent,
+        is_output_to_terminal: console.is_terminal(),
+        prints_host_name: false,
+        has_warned_of_minimal_env: AtomicBool::new(false),
         console: console.clone(),
     };
     let JobArgs { login, options, config, .. } = args.clone();
@@ -102,12 +107,12 @@ pub(crate) fn prepare_job<'a>(
 }
 
 /// The time from a signal until the command exits, whatever it is waiting for.
-pub(crate) fn exit_timeout(plan: &JobPlan) -> Duration {
+pub(crate) fn exit_timeout_after_signal(plan: &JobPlan) -> Duration {
     plan.spec.grace.saturating_add(SHUTDOWN_MARGIN)
 }
 
 /// `--mem` and `--cpu` choose a ranking and take no value, so the number in `--mem 8G` would become the command.
-fn reject_value_after_ranking_flag(args: &JobArgs) -> Result<(), Failure> {
+fn reject_value_after_cpu_or_mem(args: &JobArgs) -> Result<(), Failure> {
     let Some(value) = args.command.first().and_then(|word| word.to_str()).filter(|word| size::bytes(word).is_ok())
     else {
         return Ok(());

@@ -12,7 +12,7 @@ use crate::os::clock;
 use crate::os::process::privileges;
 use crate::sensors::LocalMachine;
 use crate::sensors::checks::{BuiltInCheck, DirCheck};
-use crate::sensors::programs::{FactProgram, ProgramError, list};
+use crate::sensors::programs::{FactProgram, ProgramError, list_programs};
 
 /// How often the built-in checks run.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -37,11 +37,11 @@ enum CheckSource {
 struct HealthCheckState {
     source: CheckSource,
     next_run: Timestamp,
-    /// The latest problem, found in the last `consecutive_runs` runs.
+    /// The latest problem, found in the last `runs_at_same_level` runs.
     problem: Option<(HealthCheckLevel, String)>,
-    consecutive_runs: u32,
+    runs_at_same_level: u32,
     /// The last problem that was logged, so that it is not repeated on every run.
-    last_logged: Option<String>,
+    last_logged_problem: Option<String>,
     /// The state that a [`CheckSource::Dir`] keeps between runs.
     dir_check: Option<DirCheck>,
 }
@@ -50,31 +50,32 @@ struct HealthCheckState {
 #[derive(Debug)]
 pub(super) struct HealthChecks {
     dir: PathBuf,
-    built_in: Vec<CheckSource>,
+    built_in_checks: Vec<CheckSource>,
     checks: Vec<HealthCheckState>,
     /// How many results did not fit in the last report.
-    omitted: usize,
+    omitted_result_count: usize,
 }
 
 impl HealthChecks {
     pub fn new(dir: &Path, enabled: &[(BuiltInCheck, CheckAction)], paths: &BTreeMap<String, PathBuf>) -> Self {
-        let mut built_in: Vec<_> =
+        let mut built_in_checks: Vec<_> =
             enabled.iter().map(|(check, action)| CheckSource::BuiltIn(*check, *action)).collect();
         if enabled.iter().any(|(check, _)| *check == BuiltInCheck::Disk) {
-            built_in.extend(paths.iter().map(|(name, path)| CheckSource::Dir(name.clone(), path.clone())));
+            built_in_checks.extend(paths.iter().map(|(name, path)| CheckSource::Dir(name.clone(), path.clone())));
         }
-        Self { dir: dir.to_owned(), built_in, checks: Vec::new(), omitted: 0 }
+        Self { dir: dir.to_owned(), built_in_checks, checks: Vec::new(), omitted_result_count: 0 }
     }
 
     /// Whether no check is configured.
     pub fn is_empty(&self) -> bool {
-        self.built_in.is_empty() && list(&self.dir).is_empty()
+        self.built_in_checks.is_empty() && list_programs(&self.dir).is_empty()
     }
 
     /// Runs the checks that are due and returns when the next one is.
     pub fn run(&mut self, machine: &LocalMachine, reporter: &FactReporter) -> Option<Timestamp> {
-        let built_in = self.built_in.iter().cloned();
-        let sources: Vec<CheckSource> = built_in.chain(list(&self.dir).into_iter().map(CheckSource::Program)).collect();
+        let built_in_checks = self.built_in_checks.iter().cloned();
+        let sources: Vec<CheckSource> =
+            built_in_checks.chain(list_programs(&self.dir).into_iter().map(CheckSource::Program)).collect();
         self.checks.retain(|check| sources.contains(&check.source));
         for source in sources {
             if self.checks.iter().all(|check| check.source != source) {
@@ -82,8 +83,8 @@ impl HealthChecks {
                     source,
                     next_run: Timestamp::default(),
                     problem: None,
-                    consecutive_runs: 0,
-                    last_logged: None,
+                    runs_at_same_level: 0,
+                    last_logged_problem: None,
                     dir_check: None,
                 });
             }
@@ -99,16 +100,16 @@ impl HealthChecks {
     }
 
     /// Adds the confirmed problems to `facts`.
-    pub fn add_to(&mut self, facts: &mut HostFacts) {
-        let confirmed = self.checks.iter().filter(|check| check.consecutive_runs >= RUNS_TO_CONFIRM_PROBLEM);
+    pub fn add_problems_to_facts(&mut self, facts: &mut HostFacts) {
+        let confirmed = self.checks.iter().filter(|check| check.runs_at_same_level >= RUNS_TO_CONFIRM_PROBLEM);
         let problems = confirmed.filter_map(|check| Some((check.problem.as_ref()?, check.source.name())));
         let mut results: Vec<_> =
             problems.map(|((level, message), name)| HealthCheckResult::new(*level, &name, message)).collect();
         results.sort_by_key(|result| result.level);
         results.reverse();
-        let omitted = HealthCheckResult::add_all_to(&results, facts);
-        if std::mem::replace(&mut self.omitted, omitted) < omitted {
-            super::log(format_args!("too many checks fail; {omitted} of them cannot be reported"));
+        let omitted_result_count = HealthCheckResult::add_results_to_facts(&results, facts);
+        if std::mem::replace(&mut self.omitted_result_count, omitted_result_count) < omitted_result_count {
+            super::log(format_args!("too many checks fail; {omitted_result_count} of them cannot be reported"));
         }
     }
 }
@@ -145,15 +146,16 @@ impl HealthCheckState {
             // A check that cannot run keeps its previous result.
             Err(error) => warning = Some(error),
             Ok(problem) => {
-                let is_same = self.problem.as_ref().map(|(level, _)| level) == problem.as_ref().map(|(level, _)| level);
-                self.consecutive_runs = if is_same { self.consecutive_runs.saturating_add(1) } else { 1 };
+                let is_same_level =
+                    self.problem.as_ref().map(|(level, _)| level) == problem.as_ref().map(|(level, _)| level);
+                self.runs_at_same_level = if is_same_level { self.runs_at_same_level.saturating_add(1) } else { 1 };
                 self.problem = problem;
             }
         }
-        if let Some(problem) = warning.as_ref().filter(|_| warning != self.last_logged) {
+        if let Some(problem) = warning.as_ref().filter(|_| warning != self.last_logged_problem) {
             super::log(format_args!("check {}: {problem}", self.source.name()));
         }
-        self.last_logged = warning;
+        self.last_logged_problem = warning;
         interval
     }
 }

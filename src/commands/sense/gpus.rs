@@ -31,7 +31,7 @@ use crate::sensors::gpu::{self, FreeGpuThresholds, GpuReader, KnownCards};
 const ACTIVE_READING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The reader exits after this long without a busy GPU or a request.
-const IDLE_AFTER: Duration = Duration::from_secs(600);
+const READER_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The time between readings after that.
 const IDLE_READING_INTERVAL: Duration = Duration::from_secs(60);
@@ -58,7 +58,7 @@ pub(super) fn run_reader_loop(
     console: &Console,
 ) -> Result<Exit, Failure> {
     let default = FreeGpuThresholds::default();
-    let rule = FreeGpuThresholds {
+    let free_thresholds = FreeGpuThresholds {
         memory_percent: settings.gpu_idle_memory.map_or(default.memory_percent, |percent| percent.min(100)),
         processes: settings.gpu_idle_processes.unwrap_or(default.processes),
     };
@@ -70,7 +70,7 @@ pub(super) fn run_reader_loop(
     let mut is_requested = false;
     let mut reader = GpuReader::default();
     loop {
-        let gpus = reader.read_all(machine, rule, settings.gpu_integrated.unwrap_or(false));
+        let gpus = reader.read_all(machine, free_thresholds, settings.gpu_integrated.unwrap_or(false));
         console.print(&(serde_json::to_string(&gpus).expect("plain data serialises") + "\n"))?;
         if idle.has_expired(clock::now(), is_requested || gpus.list.iter().any(|gpu| gpu.state() == GpuState::Busy)) {
             return Ok(Exit::Success);
@@ -92,7 +92,7 @@ impl IdleTimer {
         if is_active {
             self.last_active = Some(now);
         }
-        self.last_active.is_none_or(|last_active| now.since(last_active) >= IDLE_AFTER)
+        self.last_active.is_none_or(|last_active| now.since(last_active) >= READER_IDLE_TIMEOUT)
     }
 }
 
@@ -174,7 +174,7 @@ impl GpuReaderSupervisor<'_> {
                 Some(SupervisorEvent::Reading(gpus)) => {
                     let had_processes = self.last_gpus.list.iter().any(|gpu| !gpu.compute_pids.is_empty());
                     self.last_gpus = self.known_gpus.complete_from_previous_reading(self.machine, gpus);
-                    self.report(&self.last_gpus);
+                    self.report_gpus(&self.last_gpus);
                     let processes = gpu::compute_processes(self.machine, &self.last_gpus);
                     if had_processes || !processes.is_empty() {
                         self.reporter.submit_gpu_processes(processes);
@@ -190,7 +190,7 @@ impl GpuReaderSupervisor<'_> {
                     };
                 }
                 None => {
-                    self.terminate(&mut reader);
+                    self.terminate_reader(&mut reader);
                     return Err(io::Error::other("the driver does not respond"));
                 }
             }
@@ -215,7 +215,7 @@ impl GpuReaderSupervisor<'_> {
     }
 
     /// Waits without a limit, because a process blocked in a driver exits only when the call returns.
-    fn terminate(&self, reader: &mut Child) {
+    fn terminate_reader(&self, reader: &mut Child) {
         let _ = i32::try_from(reader.id()).map(|pid| kill(Pid::from_raw(pid), Signal::SIGTERM));
         while reader.try_wait().is_ok_and(|status| status.is_none()) {
             self.report_stuck_driver_for(ACTIVE_READING_INTERVAL);
@@ -226,16 +226,16 @@ impl GpuReaderSupervisor<'_> {
     fn report_stuck_driver_for(&self, duration: Duration) {
         let deadline = clock::now().after(duration);
         while clock::now() < deadline {
-            self.report(&Gpus { trouble: Some(DriverFault::Stuck), ..self.last_gpus.clone() });
+            self.report_gpus(&Gpus { trouble: Some(DriverFault::Stuck), ..self.last_gpus.clone() });
             thread::sleep(IDLE_READING_INTERVAL.min(deadline.since(clock::now())));
             self.events.try_iter().for_each(drop);
         }
     }
 
-    fn report(&self, gpus: &Gpus) {
+    fn report_gpus(&self, gpus: &Gpus) {
         let mut facts = HostFacts::default();
         gpus.add_to_facts(&mut facts);
-        self.reporter.submit(&facts);
+        self.reporter.send_facts(&facts);
     }
 }
 
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     /// The second at which the reader exits if the GPUs are active until second `active_until`.
-    fn reader_exit_second(active_until: u64, exit_if_idle: bool) -> u64 {
+    fn seconds_until_reader_exits(active_until: u64, exit_if_idle: bool) -> u64 {
         let start = Timestamp::from_micros(1);
         let mut idle = IdleTimer { last_active: (!exit_if_idle).then_some(start) };
         let has_expired =
@@ -254,7 +254,10 @@ mod tests {
 
     #[test]
     fn gpu_reader_exits_after_ten_idle_minutes() {
-        assert_eq!([0, 5, 1_000].map(|active_until| reader_exit_second(active_until, false)), [600, 600, 1_595]);
-        assert_eq!([0, 5, 1_000].map(|active_until| reader_exit_second(active_until, true)), [0, 600, 1_595]);
+        assert_eq!(
+            [0, 5, 1_000].map(|active_until| seconds_until_reader_exits(active_until, false)),
+            [600, 600, 1_595]
+        );
+        assert_eq!([0, 5, 1_000].map(|active_until| seconds_until_reader_exits(active_until, true)), [0, 600, 1_595]);
     }
 }

@@ -69,7 +69,7 @@ struct FactReporter {
 
 impl FactReporter {
     /// Sends `facts`, replacing those sent before. A daemon that is restarting gets them with the next call.
-    fn submit(&self, facts: &HostFacts) {
+    fn send_facts(&self, facts: &HostFacts) {
         let mut encoded = facts.metadata_facts.clone();
         facts.report_facts.iter().for_each(|(fact_id, bytes)| encoded.put(fact_id, bytes));
         if encoded.iter().len() == 0 {

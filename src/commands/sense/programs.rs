@@ -12,7 +12,7 @@ use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::process::privileges;
 use crate::sensors::LocalMachine;
-use crate::sensors::programs::{FactProgram, ProgramError, list};
+use crate::sensors::programs::{FactProgram, ProgramError, list_programs};
 
 /// How often the directory is rescanned and the facts are resent, so that they do not expire in the daemon.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
     let mut programs: BTreeMap<PathBuf, ProgramState> = BTreeMap::new();
     let mut logged_problems = Vec::new();
     loop {
-        let paths = list(dir);
+        let paths = list_programs(dir);
         programs.retain(|path, _| paths.contains(path));
         for path in paths {
             programs.entry(path).or_default();
@@ -60,8 +60,8 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
         }
         // Sent even when empty, so that there is always a message that clears earlier errors and failed checks.
         add_custom_error(logged_problems.first().map_or("", String::as_str), &mut facts);
-        checks.add_to(&mut facts);
-        reporter.submit(&facts);
+        checks.add_problems_to_facts(&mut facts);
+        reporter.send_facts(&facts);
         if once {
             return;
         }

@@ -33,12 +33,12 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
     let access = AccessPolicy::new(allowed_networks(args)?, &args.name);
     let rooms = args.seats.as_deref().map(|path| read_room_layouts(path, console)).transpose()?.unwrap_or_default();
     let http = bind(&args.listen, "--listen", args)?;
-    let agent =
+    let haproxy_listener =
         args.haproxy_agent.map(|address| bind(&ListenAddress::Tcp(address), "--haproxy-agent", args)).transpose()?;
     if args.seats.is_some() && rooms.is_empty() {
         console.warn("the seat plan names no hosts");
     }
-    check_daemon(&query, &rooms, args, console);
+    warn_about_startup_problems(&query, &rooms, args, console);
 
     let to_failure =
         |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot start the web server: {error}"), "");
@@ -49,7 +49,8 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
         Listener::Unix(_) => console.info(format_args!("listening on {}", args.listen)),
     }
     let show_users = args.people || (args.listen.is_local() && !args.no_people);
-    let Err(error) = server::run(http, agent, access, WebApp { source: DataSource::new(query), show_users, rooms });
+    let Err(error) =
+        server::run(http, haproxy_listener, access, WebApp { source: DataSource::new(query), show_users, rooms });
     Err(to_failure(error))
 }
 
@@ -74,8 +75,8 @@ fn read_room_layouts(path: &Path, console: &Console) -> Result<Vec<Room>, Failur
 }
 
 /// Only warns, because the daemon and the hosts of the plan may start later.
-fn check_daemon(query: &HostQuery, rooms: &[Room], args: &ServeArgs, console: &Console) {
-    match query.fetch() {
+fn warn_about_startup_problems(query: &HostQuery, rooms: &[Room], args: &ServeArgs, console: &Console) {
+    match query.fetch_host_table() {
         Ok(reply) => {
             let unknown = seats::unknown_host_names(rooms, &reply.table.hosts).join(" ");
             if !unknown.is_empty() {
@@ -111,5 +112,5 @@ fn allowed_networks(args: &ServeArgs) -> Result<NetworkList, Failure> {
             .map_err(|error| Failure::new(Exit::Usage, format_args!("--allow: {error}"), "use the form 192.168.7.0/24"))
     };
     let list = NetworkList::new(networks.iter().map(parse).collect::<Result<_, _>>()?);
-    Ok(if interfaces.is_empty() { list } else { list.with_interfaces(addresses::networks()) })
+    Ok(if interfaces.is_empty() { list } else { list.with_interfaces(addresses::interface_subnets()) })
 }

@@ -58,7 +58,7 @@ mod tests {
     use crate::config::{DaemonConfigSources, Environment, edit};
 
     #[test]
-    fn writing_the_defaults_changes_nothing() {
+    fn explicit_defaults_give_same_settings_as_empty_file() {
         let (flags, environment) = (FileSettings::default(), Environment::default());
         let source = DaemonConfigSources { flags, scope: DaemonScope::System, environment };
         let paths = source.paths().unwrap();
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_documents_the_same_defaults() {
+    fn documented_defaults_match_the_code() {
         let reference = include_str!("../../../docs/reference.md");
         for (name, value) in DEFAULTS {
             let is_documented = |row: &str| {

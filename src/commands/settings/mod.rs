@@ -42,9 +42,9 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
         SettingsAction::List(file) => console.print(&SettingsFile::open(file)?.list()?)?,
         SettingsAction::Check(file) => {
             let file = SettingsFile::open(file)?;
-            let settings = file.check()?;
+            let settings = file.parse_and_validate()?;
             settings.warnings.iter().for_each(|warning| console.warn(warning));
-            for (name, problem) in invalid_command_settings(&settings) {
+            for (name, problem) in mpigen_and_dns_setting_errors(&settings) {
                 console.warn(format_args!("{}: {name}: {problem}", file.path.display()));
             }
         }
@@ -63,10 +63,10 @@ pub(super) struct SettingsFile {
 impl SettingsFile {
     /// Reads the file. A missing file counts as empty unless `--file` names it.
     pub fn open(args: &SettingsFileArgs) -> Result<Self, Failure> {
-        let realm = if args.user { DaemonScope::User } else { DaemonScope::System };
+        let daemon_scope = if args.user { DaemonScope::User } else { DaemonScope::System };
         let source = DaemonConfigSources {
             flags: FileSettings::default(),
-            scope: realm,
+            scope: daemon_scope,
             environment: Environment::of_process(),
         };
         let paths = source.paths().map_err(settings_failure)?;
@@ -80,7 +80,7 @@ impl SettingsFile {
     }
 
     /// Checks that a daemon would accept the file. Files that it refers to are not read.
-    pub fn check(&self) -> Result<FileSettings, Failure> {
+    pub fn parse_and_validate(&self) -> Result<FileSettings, Failure> {
         let (file, unknown_keys) = FileSettings::parse(&self.path, &self.text).map_err(invalid_file_failure)?;
         self.source.merge(self.paths.clone(), file.clone(), unknown_keys).map_err(settings_failure)?;
         Ok(file)
@@ -92,7 +92,7 @@ impl SettingsFile {
 
     /// A table of all settings with their values and sources.
     fn list(&self) -> Result<String, Failure> {
-        self.check()?;
+        self.parse_and_validate()?;
         let mut rows = vec![["KEY", "SOURCE", "VALUE"].map(str::to_owned).to_vec()];
         for name in edit::names(&self.path, &self.text).map_err(invalid_file_failure)? {
             let (source, value) = match self.get(&name)? {
@@ -109,7 +109,7 @@ impl SettingsFile {
         let text = edit::set(&self.path, &self.text, name, values).map_err(invalid_file_failure)?;
         if text != self.text {
             self.text = text;
-            let invalid = invalid_command_settings(&self.check()?);
+            let invalid = mpigen_and_dns_setting_errors(&self.parse_and_validate()?);
             if let Some((_, problem)) = invalid.iter().find(|(other, _)| *other == name.to_string()) {
                 return Err(Failure::new(Exit::Usage, format_args!("{name}: {problem}"), ""));
             }
@@ -129,7 +129,7 @@ impl SettingsFile {
 
 /// The settings that `mpigen` or `dns-update` would reject, and why. The daemon ignores them, so they do not make the
 /// file invalid.
-fn invalid_command_settings(FileSettings { mpigen, dns, .. }: &FileSettings) -> Vec<(&'static str, String)> {
+fn mpigen_and_dns_setting_errors(FileSettings { mpigen, dns, .. }: &FileSettings) -> Vec<(&'static str, String)> {
     let format_problem = |text: &str| Some(format!("'{}' is {}", excerpt(text), text.parse::<HostfileFormat>().err()?));
     let server_problem = |text: &str| Some(HostAddress::parse(text, Port::DNS).err()?.to_string());
     let zone = dns.zone.as_deref().map(str::parse::<Zone>);
@@ -157,6 +157,6 @@ pub(super) fn write_failure(path: &Path, error: &io::Error) -> Failure {
     Failure::new(Exit::Failed, format_args!("cannot write {} ({error})", path.display()), hint)
 }
 
-fn invalid_file_failure(finding: FileWarning) -> Failure {
-    settings_failure(DaemonSettingsError::File(SettingsFileError::Invalid(finding)))
+fn invalid_file_failure(file_warning: FileWarning) -> Failure {
+    settings_failure(DaemonSettingsError::File(SettingsFileError::Invalid(file_warning)))
 }

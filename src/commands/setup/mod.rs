@@ -24,7 +24,7 @@ use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, DaemonSelector, HostTable};
-use crate::config::client::DaemonSelectionLayer;
+use crate::config::client::DaemonPortOrSocket;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings};
@@ -42,7 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> {
     match step {
         SetupStep::Ports { port, client_port } => PortsInUse::snapshot().check_ports_free(*port, *client_port),
-        SetupStep::Network(args) => network::configure(args, console),
+        SetupStep::Network(args) => network::configure_network(args, console),
         SetupStep::PrivatePorts => choose_ports(console),
         SetupStep::Next { user, joins: seeds } => {
             print_next_steps(if *user { DaemonScope::User } else { DaemonScope::System }, seeds, console)
@@ -58,7 +58,7 @@ struct PortsInUse {
 
 impl PortsInUse {
     fn snapshot() -> Self {
-        Self { udp: udp::sockets().iter().map(|socket| socket.port).collect(), tcp: listeners::listening_ports() }
+        Self { udp: udp::list_sockets().iter().map(|socket| socket.port).collect(), tcp: listeners::listening_ports() }
     }
 
     fn is_gossip_port_taken(&self, port: Port) -> bool {
@@ -98,7 +98,7 @@ fn create_private_network_files() -> Result<(), Failure> {
 }
 
 /// Appends those `lines` that the file lacks, preserving its contents. Calls `before_write` before any write.
-pub(super) fn add_lines(
+pub(super) fn append_missing_lines(
     path: &Path,
     lines: &[String],
     before_write: impl FnOnce() -> Result<(), Failure>,
@@ -127,7 +127,7 @@ pub(super) fn add_lines(
 /// Chooses ports for a private daemon, which must not be running.
 fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let mut file = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?;
-    let FileSettings { gossip, client, .. } = file.check()?;
+    let FileSettings { gossip, client, .. } = file.parse_and_validate()?;
     let (ports_in_use, user_ports) = (PortsInUse::snapshot(), Ports::default_for_uid(privileges::current_uid()));
     let mut save_port = |name: &str, port: Port| {
         file.set(&name.parse().expect("the setting exists"), &[port.to_string()]).map(|()| port)
@@ -156,13 +156,13 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
 }
 
 /// Prints the result of the installation. The installer selects the daemon through the environment.
-fn print_next_steps(realm: DaemonScope, seeds: &[String], console: &Console) -> Result<Exit, Failure> {
+fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Console) -> Result<Exit, Failure> {
     let environment = Environment::of_process();
-    let source = DaemonConfigSources { flags: FileSettings::default(), scope: realm, environment: environment.clone() };
+    let source =
+        DaemonConfigSources { flags: FileSettings::default(), scope: daemon_scope, environment: environment.clone() };
     let settings = source.read().map_err(settings_failure)?;
-    let daemon =
-        DaemonSelector::resolve(DaemonSelectionLayer::default(), &environment, &FileSettings::default().client)
-            .unwrap_or_default();
+    let daemon = DaemonSelector::resolve(DaemonPortOrSocket::default(), &environment, &FileSettings::default().client)
+        .unwrap_or_default();
     let fetch_table = || Client::connect(&daemon, &environment).and_then(|mut client| client.hosts()).ok();
     let started = Instant::now();
     let mut latest_table = fetch_table();
@@ -183,7 +183,7 @@ fn print_next_steps(realm: DaemonScope, seeds: &[String], console: &Console) -> 
         console.print_failure(&failure);
     }
     let address = local_address(latest_table.as_ref());
-    let steps = match realm {
+    let steps = match daemon_scope {
         DaemonScope::System => system_next_steps(&settings, &address),
         DaemonScope::User => user_next_steps(&environment, &settings, &address),
     };

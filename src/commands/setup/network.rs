@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
 use super::args::NetworkArgs;
-use super::{add_lines, create_private_network_files};
+use super::{append_missing_lines, create_private_network_files};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::new_key_file;
@@ -34,24 +34,24 @@ enum KeySource<'a> {
     Invitation,
 }
 
-/// `is_open` means that an earlier installation or the settings already allow running without a key.
-fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_open: bool) -> KeySource<'a> {
+/// `is_keyless_allowed` means that an earlier installation or the settings already allow running without a key.
+fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_keyless_allowed: bool) -> KeySource<'a> {
     match &args.key_file {
         _ if args.open => KeySource::Open,
         Some(file) => KeySource::CopiedKey(file),
         None if has_key => KeySource::Unchanged,
         None if args.new_key => KeySource::NewKey,
-        None if is_open => KeySource::Unchanged,
+        None if is_keyless_allowed => KeySource::Unchanged,
         None if args.joins.is_empty() => KeySource::NewKey,
         None => KeySource::Invitation,
     }
 }
 
 /// Writes the key and seed hosts before the daemon starts.
-pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, Failure> {
+pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result<Exit, Failure> {
     // An image runs on another network, with other names.
     if !args.image {
-        args.joins.iter().try_for_each(|seed| check_resolves(seed))?;
+        args.joins.iter().try_for_each(|seed| check_seed_resolves(seed))?;
     }
     if args.user {
         create_private_network_files()?;
@@ -65,16 +65,17 @@ pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, F
     };
     let mut files = NetworkFiles::open(args, &target)?;
     let has_key = fs::symlink_metadata(files.key_path).is_ok();
-    let is_open = args.upgrade || args.image || files.settings.check()?.gossip.require_key == Some(false);
+    let is_keyless_allowed =
+        args.upgrade || args.image || files.settings.parse_and_validate()?.gossip.require_key == Some(false);
     let mut seeds = &args.joins[..];
-    match key_source(args, has_key, is_open) {
+    match key_source(args, has_key, is_keyless_allowed) {
         KeySource::Unchanged => {}
         KeySource::Open if has_key => {
             let message = format!("--open: this host already has a key, {}", files.key_path.display());
             let hint = format!("omit --open, or remove the key first: rm {}", shell::quote_path(files.key_path));
             return Err(Failure::new(Exit::Usage, message, hint));
         }
-        KeySource::Open => files.open_to_local_networks()?,
+        KeySource::Open => files.allow_keyless_local_networks()?,
         KeySource::NewKey => files.write_key(&new_key_file(&entropy::random_bytes()))?,
         KeySource::CopiedKey(file) => {
             files.write_key(&text_file::read(file).map_err(|error| read_failure(file, &error))?)?;
@@ -88,7 +89,7 @@ pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, F
     if args.key_file.is_some() || args.new_key {
         files.require_key(true)?;
     }
-    add_lines(target.seeds_path(), seeds, || files.mark_restart_needed())?;
+    append_missing_lines(target.seeds_path(), seeds, || files.mark_restart_needed())?;
     files.grant_key_access()?;
     if fs::symlink_metadata(files.key_path).is_err() && !args.image {
         console.info(format_args!("this network is open: {}", target.describe_keyless_access()));
@@ -97,7 +98,7 @@ pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, F
 }
 
 /// Fails if `seed` is a name that does not resolve, so that a typo is not saved.
-fn check_resolves(seed: &str) -> Result<(), Failure> {
+fn check_seed_resolves(seed: &str) -> Result<(), Failure> {
     let Ok(HostAddress::Name(name, port)) = HostAddress::parse(seed, Port::GOSSIP) else { return Ok(()) };
     (name.as_str(), port).to_socket_addrs().map(drop).map_err(|error| {
         let hint = "check the spelling, or give the host's IP address; a host that is not in DNS yet can be added to \
@@ -139,7 +140,7 @@ impl<'a> NetworkFiles<'a> {
     }
 
     fn require_key(&mut self, is_required: bool) -> Result<(), Failure> {
-        if self.settings.check()?.gossip.require_key == Some(is_required) {
+        if self.settings.parse_and_validate()?.gossip.require_key == Some(is_required) {
             return Ok(());
         }
         self.mark_restart_needed()?;
@@ -147,12 +148,12 @@ impl<'a> NetworkFiles<'a> {
     }
 
     /// Saves the choice to run without a key, and restricts an empty allowlist to the local networks.
-    fn open_to_local_networks(&mut self) -> Result<(), Failure> {
+    fn allow_keyless_local_networks(&mut self) -> Result<(), Failure> {
         self.require_key(false)?;
         let is_allowlist_empty =
             valid_ips::read(self.valid_ips_path, AllowedFileTypes::Any).is_ok_and(|(list, _)| list.is_empty());
         let interfaces = is_allowlist_empty.then(|| INTERFACES.to_owned());
-        add_lines(self.valid_ips_path, interfaces.as_slice(), || self.mark_restart_needed())
+        append_missing_lines(self.valid_ips_path, interfaces.as_slice(), || self.mark_restart_needed())
     }
 
     fn write_key(&self, text: &str) -> Result<(), Failure> {
@@ -190,7 +191,7 @@ mod tests {
         let defaults = || NetworkArgs::default();
         let with_seed = || NetworkArgs { joins: vec!["node1".to_owned()], ..defaults() };
         let with_key_file = || NetworkArgs { key_file: Some("k".into()), ..with_seed() };
-        for (args, has_key, is_open, expected) in [
+        for (args, has_key, is_keyless_allowed, expected) in [
             (defaults(), false, false, KeySource::NewKey),
             (with_seed(), false, false, KeySource::Invitation),
             (with_key_file(), false, false, KeySource::CopiedKey(Path::new("k"))),
@@ -204,7 +205,11 @@ mod tests {
             (NetworkArgs { new_key: true, ..defaults() }, false, true, KeySource::NewKey),
             (with_key_file(), true, true, KeySource::CopiedKey(Path::new("k"))),
         ] {
-            assert_eq!(key_source(&args, has_key, is_open), expected, "{args:?}, key {has_key}, open {is_open}");
+            assert_eq!(
+                key_source(&args, has_key, is_keyless_allowed),
+                expected,
+                "{args:?}, key {has_key}, open {is_keyless_allowed}"
+            );
         }
     }
 }

@@ -30,7 +30,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let ranking = query.rank(&table);
     let pages: Vec<String> = matching
         .into_iter()
-        .map(|host| host_details::host(host, &ranking, query.policy(), time::format_local, console.style()))
+        .map(|host| host_details::host(host, &ranking, query.policy(), time::format_local, console.colour_style()))
         .collect();
     console.print(&pages.join("\n"))?;
     Ok(Exit::Success)

@@ -17,7 +17,7 @@ use crate::launch::job::caller::bootstrap;
 use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::launcher::{Connection, HostSelection, Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
-use crate::launch::ssh::candidates::keep_trusted_names;
+use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::last_host;
 use crate::scheduler::placement::Policy;
@@ -28,8 +28,8 @@ pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::from_args(&args.choose_args(), &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console);
     let query = query.map_err(|failure| host_mistaken_for_pool_error(args, console).unwrap_or(failure));
     let result = query.and_then(|query| match (args.info, args.print) {
-        (true, _) => list(args, &query, console),
-        (false, true) => print(args, &build_launcher(args, query, console), console),
+        (true, _) => list_best_hosts(args, &query, console),
+        (false, true) => print_ssh_command(args, &build_launcher(args, query, console), console),
         (false, false) => connect(args, build_launcher(args, query, console), console),
     });
     let result = result.map_err(|failure| add_port_hint(failure, &args.client));
@@ -41,7 +41,7 @@ fn host_mistaken_for_pool_error(args: &SshArgs, console: &Console) -> Option<Fai
     let target = args.target.as_ref()?;
     let name = target.pool.as_ref()?;
     let query = HostQuery::with_defaults(&args.client, console).ok()?;
-    let hosts = query.fetch().ok()?.table.hosts;
+    let hosts = query.fetch_host_table().ok()?.table.hosts;
     let is_host = hosts.iter().any(|host| [host.name.as_str(), host.name.short()].contains(&name.as_str()));
     let user = target.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
     let hint = format!("use 'ssh {user}{name}' for that host, or omit its name to get the best host");
@@ -53,16 +53,16 @@ fn host_naming(args: &SshArgs) -> HostNamingMode {
     if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names }
 }
 
-fn list(args: &SshArgs, query: &HostQuery, console: &Console) -> Result<Exit, Failure> {
+fn list_best_hosts(args: &SshArgs, query: &HostQuery, console: &Console) -> Result<Exit, Failure> {
     let table = query.fetch_and_print_warnings(console)?.table;
     let mut ranking = query.rank(&table);
-    keep_trusted_names(query, &mut ranking, Some(console));
+    exclude_untrusted_host_names(query, &mut ranking, Some(console));
     console.print_stderr(&query.explanation(&ranking, host_naming(args)));
     let requested = args.num.map(|Count(count)| count as usize);
     query.check_enough_hosts(&ranking, &table, requested)?;
     let rows = ranking.best(requested.unwrap_or(1));
     let text = if args.verbose {
-        table::hosts(&rows, &table::columns(&[], host_naming(args), &table.hosts), console.style())
+        table::hosts(&rows, &table::columns(&[], host_naming(args), &table.hosts), console.colour_style())
     } else {
         render::names::hosts(&rows, host_naming(args))
     };
@@ -73,7 +73,7 @@ fn list(args: &SshArgs, query: &HostQuery, console: &Console) -> Result<Exit, Fa
 fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) -> Launcher<'a> {
     let user = args.target.as_ref().and_then(|target| target.user.clone());
     let login =
-        LoginSettings { user, naming: host_naming(args), ..LoginSettings::new(&query.settings, args.ssh.clone()) };
+        LoginSettings { user, host_naming: host_naming(args), ..LoginSettings::new(&query.settings, args.ssh.clone()) };
     let mut launcher = Launcher::new(query, login, console);
     launcher.selection = match &args.host {
         Some(name) => HostSelection::Named(name.clone()),
@@ -88,11 +88,11 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
     launcher
 }
 
-fn print(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
-    let Connection { host, ssh, .. } = launcher.preview()?;
+fn print_ssh_command(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
+    let Connection { host, ssh, .. } = launcher.preview_connection()?;
     let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::first_free(&host, request));
-    let wrap = devices.map(|devices| move |command: &[OsString]| devices.remote_command(command));
-    let command = with_command(ssh, args, wrap, console);
+    let gpu_command_wrapper = devices.map(|devices| move |command: &[OsString]| devices.remote_command(command));
+    let command = append_remote_command(ssh, args, gpu_command_wrapper, console);
     console.print(&format!("{command}\n"))?;
     Ok(Exit::Success)
 }
@@ -102,20 +102,20 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
         console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
     }
     let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
-    let mut reserver = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
-    let Connection { host, grant, ssh, .. } = launcher.connect(&mut reserver)?.remove(0);
-    let wrap = grant.and_then(|grant| {
+    let mut gpu_requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
+    let Connection { host, grant, ssh, .. } = launcher.connect_to_best_hosts(&mut gpu_requester)?.remove(0);
+    let gpu_command_wrapper = grant.and_then(|grant| {
         let ticket = ReservationTicket::new(host.id, grant, args.gpu_uuid, &launcher.query.daemon)?;
-        let devices = SelectedGpus::new(&host, grant.devices, args.gpu_uuid)?;
+        let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
         console.info(format_args!("{}: {devices}", host.name));
-        Some(move |command: &[OsString]| bootstrap::session_command(&ticket, &devices, command))
+        Some(move |command: &[OsString]| bootstrap::command_holding_reservation(&ticket, &devices, command))
     });
-    last_host::remember(&launcher.query.settings.environment, &host);
+    last_host::save_last_host(&launcher.query.settings.environment, &host);
     if args.verbose || console.is_stderr_terminal() {
         console.info(format_args!("connecting to {}", host.name));
     }
-    let error = with_command(ssh, args, wrap, console).into_process().exec();
-    launcher.cancel_reservations(&mut reserver);
+    let error = append_remote_command(ssh, args, gpu_command_wrapper, console).into_std_command().exec();
+    launcher.cancel_reservations(&mut gpu_requester);
     Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))
 }
 
@@ -125,13 +125,13 @@ fn starts_command_or_shell(args: &SshArgs) -> bool {
 }
 
 /// Appends the user's command. With GPUs, `wrap` turns it, or else a configured `RemoteCommand`, into one that uses them.
-fn with_command(
+fn append_remote_command(
     mut ssh: SshCommand,
     args: &SshArgs,
-    wrap: Option<impl FnOnce(&[OsString]) -> String>,
+    gpu_command_wrapper: Option<impl FnOnce(&[OsString]) -> String>,
     console: &Console,
 ) -> SshCommand {
-    let Some(wrap) = wrap.filter(|_| starts_command_or_shell(args)) else {
+    let Some(gpu_command_wrapper) = gpu_command_wrapper.filter(|_| starts_command_or_shell(args)) else {
         return ssh.with_remote_command(&args.command);
     };
     let mut command = args.command.clone();
@@ -146,7 +146,7 @@ fn with_command(
     }
     // ssh allocates a terminal by default only if it is given no command.
     let needs_terminal = command.is_empty() && args.ssh.terminal == 0 && !args.ssh.no_terminal;
-    if needs_terminal { ssh.with_flag("-t") } else { ssh }.with_remote_command(&[wrap(&command).into()])
+    if needs_terminal { ssh.with_flag("-t") } else { ssh }.with_remote_command(&[gpu_command_wrapper(&command).into()])
 }
 
 fn exec_failure(program: &str, error: &io::Error) -> Failure {

@@ -15,12 +15,14 @@ pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure>
         SshConfigAction::Install(args) => alias::install(args, console),
         SshConfigAction::Remove(args) => alias::remove(args.name.as_ref(), console),
         SshConfigAction::Prepare(args) => prepare::run(args, console),
-        SshConfigAction::Print(args) => stanza::print(&args.laptop.name, &args.via, &args.laptop.options, console),
-        SshConfigAction::Keys(args) => keys::print(&args.name, &args.options, console),
+        SshConfigAction::Print(args) => {
+            stanza::print_ssh_config_stanza(&args.laptop.name, &args.via, &args.laptop.options, console)
+        }
+        SshConfigAction::Keys(args) => keys::print_known_hosts_lines(&args.name, &args.options, console),
         SshConfigAction::Forget(args) => sticky::forget_saved_host(&args.choose, &args.client, console),
-        SshConfigAction::Watch(args) => Ok(sticky::lease::watch(args.process, args.inode)),
+        SshConfigAction::Watch(args) => Ok(sticky::lease::hold_lease_until_ssh_ends(args.process, args.inode)),
         SshConfigAction::Pick(args) => alias::pick::run(&args.lab, &args.folder, console),
-        SshConfigAction::Keep => handover::run_socket_keeper(),
+        SshConfigAction::Keep => handover::run_socket_passing_helper(),
         SshConfigAction::Take(args) => handover::pass_socket_to_ssh(&args.connection, &args.host, args.port),
     }
 }

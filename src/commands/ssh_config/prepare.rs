@@ -18,7 +18,7 @@ use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::route::Route;
-use crate::launch::ssh::unattended::{Agent, HostKey, try_login};
+use crate::launch::ssh::unattended::{HostKey, SshAgentState, try_login};
 use crate::model::HostView;
 use crate::scheduler::placement::Policy;
 
@@ -26,7 +26,7 @@ use crate::scheduler::placement::Policy;
 const PARALLEL_LOGINS: usize = 8;
 
 /// The result for one host.
-enum Outcome {
+enum LoginCheckResult {
     Works,
     NeedsForwardedAgent,
     UnknownKey(HostKey),
@@ -43,23 +43,24 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     }
     let login =
         LoginSettings::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });
-    let agent = Agent::detect();
-    let check_all = |hosts: Vec<_>| {
+    let agent = SshAgentState::detect();
+    let check_logins = |hosts: Vec<_>| {
         let outcomes = parallel::map(&hosts, PARALLEL_LOGINS, (console, "logging in"), |host: &&HostView| {
-            check(&login, host, agent).unwrap_or_else(|error| Outcome::Fails {
+            check_login(&login, host, agent).unwrap_or_else(|error| LoginCheckResult::Fails {
                 cause: format!("cannot try the login ({error})"),
                 fix: format!("check that 'ssh {} true' works", host.name),
             })
         });
-        hosts.into_iter().zip(outcomes).collect::<Vec<(&HostView, Outcome)>>()
+        hosts.into_iter().zip(outcomes).collect::<Vec<(&HostView, LoginCheckResult)>>()
     };
-    let mut results = check_all(select_hosts(&query, &table, console)?);
-    if record_keys(&results, yes, console)? {
-        let recorded = results.extract_if(.., |(_, outcome)| matches!(outcome, Outcome::UnknownKey(_)));
-        let repeated = check_all(recorded.map(|(host, _)| host).collect());
-        results.extend(repeated);
+    let mut results = check_logins(select_hosts(&query, &table, console)?);
+    if save_unknown_host_keys(&results, yes, console)? {
+        let hosts_with_new_keys =
+            results.extract_if(.., |(_, outcome)| matches!(outcome, LoginCheckResult::UnknownKey(_)));
+        let retry_results = check_logins(hosts_with_new_keys.map(|(host, _)| host).collect());
+        results.extend(retry_results);
     }
-    report(&results, console)
+    report_login_results(&results, console)
 }
 
 /// The running hosts that a job could get now or later, by name.
@@ -89,12 +90,12 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     Ok(up)
 }
 
-fn check(login: &LoginSettings, host: &HostView, agent: Agent) -> io::Result<Outcome> {
+fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> io::Result<LoginCheckResult> {
     let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
-    let is_forwarded = agent == Agent::Forwarded;
-    let Some(mut messages) = try_login(&ssh, !is_forwarded)? else { return Ok(Outcome::Works) };
+    let is_forwarded = agent == SshAgentState::Forwarded;
+    let Some(mut messages) = try_login(&ssh, !is_forwarded)? else { return Ok(LoginCheckResult::Works) };
     if is_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
-        let Some(with_agent) = try_login(&ssh, true)? else { return Ok(Outcome::NeedsForwardedAgent) };
+        let Some(with_agent) = try_login(&ssh, true)? else { return Ok(LoginCheckResult::NeedsForwardedAgent) };
         messages = with_agent;
     }
     let error = LoginError::from_messages(&messages);
@@ -102,14 +103,14 @@ fn check(login: &LoginSettings, host: &HostView, agent: Agent) -> io::Result<Out
     let (name, hint) = (&host.name, error.hint(host.name.as_str(), false));
     let (cause, fix) = match error {
         LoginError::UnknownHostKey => match HostKey::fetch(&ssh)? {
-            Some(key) => return Ok(Outcome::UnknownKey(key)),
+            Some(key) => return Ok(LoginCheckResult::UnknownKey(key)),
             None => (
                 "cannot fetch the host key".to_owned(),
                 format!("run 'ssh {name} true'; a jump host's key may be unknown"),
             ),
         },
         LoginError::ChangedHostKey => ("its host key has changed or is revoked".to_owned(), hint),
-        LoginError::Denied if agent != Agent::Gone => {
+        LoginError::Denied if agent != SshAgentState::Gone => {
             let user = ssh.effective_config().user.map_or_else(String::new, |user| format!("{user}@"));
             let fix = format!(
                 "create a key with ssh-keygen and run 'ssh-copy-id {user}{name}'; load a key that has a passphrase with ssh-add"
@@ -119,15 +120,19 @@ fn check(login: &LoginSettings, host: &HostView, agent: Agent) -> io::Result<Out
         LoginError::Network(line) => (line, hint),
         LoginError::Denied | LoginError::Closed | LoginError::Other => (last_line, hint),
     };
-    Ok(Outcome::Fails { cause, fix })
+    Ok(LoginCheckResult::Fails { cause, fix })
 }
 
 /// Shows the unknown keys, and returns whether it recorded them.
-fn record_keys(results: &[(&HostView, Outcome)], is_confirmed: bool, console: &Console) -> Result<bool, Failure> {
+fn save_unknown_host_keys(
+    results: &[(&HostView, LoginCheckResult)],
+    is_confirmed: bool,
+    console: &Console,
+) -> Result<bool, Failure> {
     // If two hosts claim one name, only one key is recorded, and the other host is then reported as changed.
     let mut keys = BTreeMap::new();
     for (host, outcome) in results {
-        if let Outcome::UnknownKey(key) = outcome {
+        if let LoginCheckResult::UnknownKey(key) = outcome {
             keys.entry(&host.name).or_insert((host.address, key));
         }
     }
@@ -136,12 +141,12 @@ fn record_keys(results: &[(&HostView, Outcome)], is_confirmed: bool, console: &C
     }
     let lines = keys.iter().map(|(name, (address, key))| format!("  {name} ({address}) {}\n", key.fingerprint));
     console.print(&format!("Unknown host keys:\n{}", lines.collect::<String>()))?;
-    if !is_confirmed && !ask_to_record(console) {
+    if !is_confirmed && !confirm_saving_host_keys(console) {
         return Ok(false);
     }
     let mut names_by_file: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (name, (_, key)) in keys {
-        key.record().map_err(|error| {
+        key.append_to_known_hosts().map_err(|error| {
             let message = format!("cannot change {} ({error})", key.file.display());
             Failure::new(Exit::Failed, message, "check the permissions and the free disk space")
         })?;
@@ -153,7 +158,7 @@ fn record_keys(results: &[(&HostView, Outcome)], is_confirmed: bool, console: &C
     Ok(true)
 }
 
-fn ask_to_record(console: &Console) -> bool {
+fn confirm_saving_host_keys(console: &Console) -> bool {
     if !io::stdin().is_terminal() {
         return false;
     }
@@ -162,18 +167,18 @@ fn ask_to_record(console: &Console) -> bool {
     io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
 }
 
-fn report(results: &[(&HostView, Outcome)], console: &Console) -> Result<Exit, Failure> {
+fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Console) -> Result<Exit, Failure> {
     let (mut working, mut need_agent, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
     for (host, outcome) in results {
         let name = host.name.as_str();
         match outcome {
-            Outcome::Works => working.push(name),
-            Outcome::NeedsForwardedAgent => {
+            LoginCheckResult::Works => working.push(name),
+            LoginCheckResult::NeedsForwardedAgent => {
                 working.push(name);
                 need_agent.push(name);
             }
-            Outcome::UnknownKey(_) => unknown.push(name),
-            Outcome::Fails { cause, fix } => {
+            LoginCheckResult::UnknownKey(_) => unknown.push(name),
+            LoginCheckResult::Fails { cause, fix } => {
                 console.print_failure(&Failure::new(Exit::Failed, format_args!("{name}: {cause}"), fix));
             }
         }

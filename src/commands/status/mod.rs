@@ -15,7 +15,7 @@ use args::StatusArgs;
 pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
     let settings = LoadedSettings::load(console)?;
     let daemon = settings.daemon(&args.client)?;
-    let format = if args.json { StatusFormat::Json } else { StatusFormat::Text(console.style()) };
+    let format = if args.json { StatusFormat::Json } else { StatusFormat::Text(console.colour_style()) };
     let exit = watch::print_once(|| status::fetch_status(&settings, &daemon, format), console)?;
     if !args.json {
         let (_, mut host_table, _) = settings.request(&daemon, Client::hosts)?;
@@ -23,7 +23,7 @@ pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
             &mut host_table,
             &down_hosts::fetch_expired_hosts(&settings, &daemon).unwrap_or_default(),
         );
-        console.print(&format!("\n{}", table::format_hosts_by_state(&host_table.hosts, console.style())))?;
+        console.print(&format!("\n{}", table::format_hosts_by_state(&host_table.hosts, console.colour_style())))?;
     }
     Ok(exit)
 }

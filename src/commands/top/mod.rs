@@ -31,13 +31,13 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(label) = &args.group {
         listing.group_by(label).map_err(|error| Failure::new(Exit::Usage, error, ""))?;
     }
-    let theme = Theme { colours: console.style() == ColourStyle::Colour, ascii: args.ascii };
+    let theme = Theme { colours: console.colour_style() == ColourStyle::Colour, ascii: args.ascii };
     if args.once || !console.is_terminal() {
         let width = terminal_size::terminal_size().map_or(DEFAULT_WIDTH, |(width, _)| width.0);
         if usize::from(width) >= table::WIDE_LAYOUT_WIDTH_MIN {
             listing.trends = TrendCache::new().fetch(&query).unwrap_or_default();
         }
-        console.print(&table::snapshot(&listing, width, theme))?;
+        console.print(&table::render_as_text(&listing, width, theme))?;
     } else {
         app::run(Screen::new(listing, theme, args.readonly), &query, &args.client, args.delay.0).map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot use this terminal: {error}"), "try 'peermon top --once'")

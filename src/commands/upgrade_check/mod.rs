@@ -18,7 +18,7 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
     // Include hosts that are down: they will return with the same version.
     let hosts: Vec<&HostView> = reply.table.hosts.iter().collect();
     let groups = versions::group_by_version(&hosts);
-    console.print(&if args.json { versions::json(&groups) } else { versions::table(&groups) })?;
+    console.print(&if args.json { versions::format_json(&groups) } else { versions::format_table(&groups) })?;
 
     match reply.client.status() {
         Ok(status) => {
@@ -37,26 +37,26 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
     if outdated_count == 0 {
         return Ok(Exit::Success);
     }
-    let limited_count = hosts.iter().filter(|host| !HostFlags::are_reported_by(host)).count();
-    let limitation = if limited_count > 0 {
-        format!("; {limited_count} do not report GPUs, users or free disk space")
+    let incomplete_metrics_count = hosts.iter().filter(|host| !HostFlags::are_reported_by(host)).count();
+    let missing_metrics_note = if incomplete_metrics_count > 0 {
+        format!("; {incomplete_metrics_count} do not report GPUs, users or free disk space")
     } else {
         String::new()
     };
     console.info(format_args!(
-        "{outdated_count} of {} hosts run an older version{limitation}. These versions work together, so you can upgrade in any order",
+        "{outdated_count} of {} hosts run an older version{missing_metrics_note}. These versions work together, so you can upgrade in any order",
         hosts.len()
     ));
     Ok(Exit::Partial)
 }
 
 /// Describes rejected traffic if it came from another version of peermon.
-fn version_warning(reject: &RejectCount) -> Option<String> {
-    let (version, advice) = match reject.reason.as_str() {
+fn version_warning(rejected_traffic: &RejectCount) -> Option<String> {
+    let (version, advice) = match rejected_traffic.reason.as_str() {
         "older_version" => ("an older", "that host cannot join until you upgrade and restart its daemon"),
         "newer_version" | "newer_message" => ("a newer", "if that is one of your hosts, upgrade this one"),
         _ => return None,
     };
-    let sender = reject.last_sender.map_or(String::new(), |address| format!(" (last from {address})"));
-    Some(format!("ignored {} datagrams from {version} peermon{sender}; {advice}", reject.count))
+    let sender = rejected_traffic.last_sender.map_or(String::new(), |address| format!(" (last from {address})"));
+    Some(format!("ignored {} datagrams from {version} peermon{sender}; {advice}", rejected_traffic.count))
 }

@@ -4,7 +4,7 @@ pub mod args;
 
 use std::process;
 
-use super::run::prepare::{JobLaunchMode, exit_timeout, prepare_job};
+use super::run::prepare::{JobLaunchMode, exit_timeout_after_signal, prepare_job};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::signals::SignalRelay;
@@ -34,12 +34,19 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
     }
     let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
     plan.spec.nice = nice;
-    plan.is_watched = if json { console.is_stderr_terminal() } else { console.is_terminal() };
-    let mut reserver =
+    plan.is_output_to_terminal = if json { console.is_stderr_terminal() } else { console.is_terminal() };
+    let mut gpu_requester =
         ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker);
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
-    reserver.await_daemon(&launcher.query, console)?;
-    let signals = SignalRelay::install(exit_timeout(&plan), console).map_err(io_failure("handle signals"))?;
-    let config = PoolConfig { count, plan, retire, json, control };
-    Ok(signals.finish(workers::run(config, launcher, reserver, &signals, console), console))
+    gpu_requester.await_daemon(&launcher.query, console)?;
+    let signals =
+        SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_failure("handle signals"))?;
+    let config = PoolConfig {
+        worker_count: count,
+        plan,
+        retire_command: retire,
+        prints_json: json,
+        reads_stdin_commands: control,
+    };
+    Ok(signals.print_error_and_get_exit_code(workers::run(config, launcher, gpu_requester, &signals, console), console))
 }

@@ -46,10 +46,10 @@ const UNSENT_BYTES_MAX: usize = 32 << 20;
 const ACCEPT_BATCH_SIZE: usize = 64;
 
 /// Iterations per watchdog timeout. The core notifies systemd twice in that time, and must see progress in between.
-const LOOPS_PER_WATCHDOG_TIMEOUT: u32 = 4;
+const WAKEUPS_PER_WATCHDOG_TIMEOUT: u32 = 4;
 
 /// How long accepting pauses when file descriptors run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A listening socket.
 #[derive(Debug)]
@@ -184,7 +184,7 @@ impl Connection {
     }
 
     /// Reads and writes as much as possible without blocking.
-    fn handle_ready(&mut self, now: Timestamp, handler: &mut RequestHandler) -> ConnectionAction {
+    fn handle_ready_socket(&mut self, now: Timestamp, handler: &mut RequestHandler) -> ConnectionAction {
         if self.reply.is_some() {
             return self.write(now);
         }
@@ -269,7 +269,7 @@ pub(super) fn serve(
 ) {
     let mut connections: Vec<Connection> = Vec::new();
     let mut accept_paused_until = Timestamp::default();
-    let max_wait = super::notify::watchdog_timeout().map(|limit| limit / LOOPS_PER_WATCHDOG_TIMEOUT);
+    let max_wait = super::notify::watchdog_timeout().map(|limit| limit / WAKEUPS_PER_WATCHDOG_TIMEOUT);
     loop {
         // Checked after the waker was cleared and before the next wait, so that no wake-up is lost.
         if stop.load(Ordering::Acquire) {
@@ -279,14 +279,14 @@ pub(super) fn serve(
         let now = clock::now();
         let active_listeners: &[ClientListener<'_>] = if accept_paused_until <= now { listeners } else { &[] };
         handler.record_history(now);
-        let watchdog_due = max_wait.map(|max_wait| now.after(max_wait));
-        let ready = match wait(
+        let watchdog_deadline = max_wait.map(|max_wait| now.after(max_wait));
+        let ready = match poll_descriptors(
             now,
             active_listeners,
             handler.reservations.waker.as_fd(),
             &connections,
             accept_paused_until,
-            watchdog_due,
+            watchdog_deadline,
         ) {
             Ok(ready) => ready,
             Err(Errno::EINTR) => continue,
@@ -298,7 +298,8 @@ pub(super) fn serve(
         connections.retain_mut(|connection| {
             let is_ready = ready.connections.get(index).copied().unwrap_or(false);
             index += 1;
-            let action = if is_ready { connection.handle_ready(now, &mut handler) } else { ConnectionAction::KeepOpen };
+            let action =
+                if is_ready { connection.handle_ready_socket(now, &mut handler) } else { ConnectionAction::KeepOpen };
             action == ConnectionAction::KeepOpen && connection.deadline > now
         });
         if ready.events {
@@ -309,8 +310,8 @@ pub(super) fn serve(
             if let Err(error) = accept_clients(now, listener, &mut connections, &mut handler, max_clients)
                 && matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
             {
-                close_next_expiring_connection(&mut connections);
-                accept_paused_until = now.after(ACCEPT_PAUSE);
+                close_connection_nearest_timeout(&mut connections);
+                accept_paused_until = now.after(ACCEPT_RETRY_DELAY);
             }
         }
     }
@@ -332,20 +333,20 @@ struct ReadyDescriptors {
     connections: Vec<bool>,
 }
 
-fn wait(
+fn poll_descriptors(
     now: Timestamp,
     listeners: &[ClientListener<'_>],
     events: BorrowedFd<'_>,
     connections: &[Connection],
     accept_paused_until: Timestamp,
-    watchdog_due: Option<Timestamp>,
+    watchdog_deadline: Option<Timestamp>,
 ) -> nix::Result<ReadyDescriptors> {
     let mut poll_fds = vec![PollFd::new(events, PollFlags::POLLIN)];
     poll_fds.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
     poll_fds.extend(connections.iter().map(|connection| PollFd::new(connection.stream.fd(), connection.poll_flags())));
     let earliest_deadline = connections.iter().map(|connection| connection.deadline).min();
     let accept_resumes_at = listeners.is_empty().then_some(accept_paused_until);
-    let deadline = earliest_deadline.into_iter().chain(accept_resumes_at).chain(watchdog_due).min();
+    let deadline = earliest_deadline.into_iter().chain(accept_resumes_at).chain(watchdog_deadline).min();
     let to_timeout_millis =
         |deadline: Timestamp| u16::try_from(deadline.since(now).as_millis() + 1).unwrap_or(u16::MAX);
     poll(&mut poll_fds, PollTimeout::from(deadline.map(to_timeout_millis)))?;
@@ -373,7 +374,7 @@ fn accept_clients(
         match listener.accept() {
             Ok(stream) => {
                 if connections.len() >= max_clients {
-                    close_next_expiring_connection(connections);
+                    close_connection_nearest_timeout(connections);
                 }
                 match listener {
                     ClientListener::Unix(_) | ClientListener::Tcp(_) => connections.push(Connection::new(now, stream)),
@@ -399,11 +400,11 @@ fn accept_clients(
 /// Closes connections while too many reply bytes are unsent.
 fn enforce_unsent_bytes_limit(connections: &mut Vec<Connection>) {
     while connections.iter().map(Connection::unsent_bytes).sum::<usize>() > UNSENT_BYTES_MAX {
-        close_next_expiring_connection(connections);
+        close_connection_nearest_timeout(connections);
     }
 }
 
-fn close_next_expiring_connection(connections: &mut Vec<Connection>) {
+fn close_connection_nearest_timeout(connections: &mut Vec<Connection>) {
     let earliest =
         connections.iter().enumerate().min_by_key(|(_, connection)| connection.deadline).map(|(index, _)| index);
     if let Some(index) = earliest {

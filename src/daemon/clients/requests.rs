@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::row_cache::RowCache;
-use super::snapshot::{CoreBusyError, ProbeResults, Snapshot, SnapshotReader};
+use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
 use crate::daemon::command::{CoreCommand, ReservationOperation};
-use crate::daemon::files::ConfigFiles;
+use crate::daemon::files::ConfigFilesInUse;
 use crate::daemon::net::seeds::ResolvedSeedEntry;
 use crate::daemon::reservations::ReservationServiceHandle;
 use crate::daemon::shared::SharedState;
 use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
-use crate::facts::{self, FactSource, submitted_fact_kind};
+use crate::facts::{self, FactSource, fact_kind_if_source_allowed};
 use crate::model::reservation::{GpuProcess, SubscriptionTopic};
 use crate::model::{
     Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding, Reachability,
@@ -26,8 +26,8 @@ use crate::model::{
 use crate::os::clock;
 use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
 use crate::wire::client::{
-    DrainOrder, FrameError, HostTable, NOT_REMEMBERED, Placement, Reply, Request, decode_request, encode_reply,
-    encode_table,
+    DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HostTable, Placement, Reply, Request, decode_request,
+    encode_reply, encode_table,
 };
 use crate::wire::legacy;
 
@@ -35,7 +35,7 @@ use crate::wire::legacy;
 const TABLE_CACHE_AGE_MAX: Duration = Duration::from_millis(20);
 
 /// Maximum number of distinct gossip intervals in a checkup.
-const REPORTED_INTERVALS_MAX: usize = 1_000;
+const DISTINCT_GOSSIP_INTERVALS_MAX: usize = 1_000;
 
 /// Reservation requests allowed per user and second: enough for a hundred commands that each wait at sixteen hosts.
 const RESERVATION_REQUESTS_MAX: u32 = 5_000;
@@ -75,8 +75,8 @@ pub(crate) struct RequestHandler {
     info: DaemonInfo,
     core_commands: WakingSender<CoreCommand>,
     /// Cached tables by user. With no pending jobs, all users share the entry for `None`.
-    tables: BTreeMap<Option<UserId>, (Timestamp, SharedReply)>,
-    legacy_cache: Option<(Timestamp, SharedReply)>,
+    cached_tables_by_user: BTreeMap<Option<UserId>, (Timestamp, SharedReply)>,
+    cached_legacy_table: Option<(Timestamp, SharedReply)>,
     /// The start of the one-second window in which `claims` counts each user's requests.
     reservation_window_start: Timestamp,
     reservation_request_counts: BTreeMap<(UserId, bool), u32>,
@@ -104,8 +104,8 @@ impl RequestHandler {
             pending,
             info,
             core_commands,
-            tables: BTreeMap::new(),
-            legacy_cache: None,
+            cached_tables_by_user: BTreeMap::new(),
+            cached_legacy_table: None,
             reservation_window_start: Timestamp::default(),
             reservation_request_counts: BTreeMap::new(),
             gpu_processes: Vec::new(),
@@ -116,8 +116,11 @@ impl RequestHandler {
 
     /// Records a history sample if the core has sent one.
     pub fn record_history(&mut self, now: Timestamp) {
-        if let Some(messages) =
-            self.history.as_mut().map(|history| history.record(now)).filter(|messages| !messages.is_empty())
+        if let Some(messages) = self
+            .history
+            .as_mut()
+            .map(|history| history.record_pending_sample(now))
+            .filter(|messages| !messages.is_empty())
         {
             // The send fails only if the process is exiting.
             let _ = self.core_commands.send(CoreCommand::Backfill(messages));
@@ -141,19 +144,25 @@ impl RequestHandler {
         let reply = match decode_request(request)? {
             Request::Hosts => return Ok(self.table(now, client.user)),
             Request::Status => Reply::Status(Box::new(self.status(now))),
-            Request::Place(placements) => self.record_placements(now, client, &placements),
+            Request::Place(placements) => self.record_job_placements(now, client, &placements),
             Request::SubmitFacts(facts) => self.accept_facts(client.user, facts),
             Request::SubmitGpuProcesses(processes) => self.accept_gpu_processes(client.user, processes),
             Request::GpuProcesses => Reply::GpuProcesses(
                 self.gpu_processes.iter().copied().filter(|process| UserId(process.uid) == client.user).collect(),
             ),
             Request::Drain(order) => self.drain(client, is_admin, order),
-            Request::Claim(host, claim) => self.reserve(now, client, ReservationOperation::Claim(host, claim)),
-            Request::Hold(hold) => self.reserve(now, client, ReservationOperation::Hold(hold)),
-            Request::Release(request_id) => self.reserve(now, client, ReservationOperation::Release(request_id)),
-            Request::Subscribe(topic) => {
-                self.reserve(now, client, ReservationOperation::Subscribe(*subscription.insert(topic)))
+            Request::Claim(host, claim) => {
+                self.handle_reservation_request(now, client, ReservationOperation::Claim(host, claim))
             }
+            Request::Hold(hold) => self.handle_reservation_request(now, client, ReservationOperation::Hold(hold)),
+            Request::Release(request_id) => {
+                self.handle_reservation_request(now, client, ReservationOperation::Release(request_id))
+            }
+            Request::Subscribe(topic) => self.handle_reservation_request(
+                now,
+                client,
+                ReservationOperation::Subscribe(*subscription.insert(topic)),
+            ),
             Request::History(query) => match &self.history {
                 Some(history) => Reply::History(Box::new(history.query(now, &query))),
                 None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
@@ -190,34 +199,34 @@ impl RequestHandler {
 
     /// The table for clients of PeerMon 1.1.
     pub fn legacy_table(&mut self, now: Timestamp) -> SharedReply {
-        if let Some(table) = cached_table_if_fresh(now, self.legacy_cache.as_ref()) {
+        if let Some(table) = cached_table_if_fresh(now, self.cached_legacy_table.as_ref()) {
             return table;
         }
         let hosts = self.snapshots.current().hosts(clock::now());
         let table: SharedReply = legacy::encode(&hosts, to_hundredths_u32(self.info.interval)).into();
-        self.legacy_cache = Some((now, Arc::clone(&table)));
+        self.cached_legacy_table = Some((now, Arc::clone(&table)));
         table
     }
 
     fn table(&mut self, now: Timestamp, user: UserId) -> SharedReply {
         let user = (!self.pending.is_empty()).then_some(user);
-        if let Some(table) = cached_table_if_fresh(now, self.tables.get(&user)) {
+        if let Some(table) = cached_table_if_fresh(now, self.cached_tables_by_user.get(&user)) {
             return table;
         }
-        self.tables.retain(|_, (created_at, _)| now.since(*created_at) < TABLE_CACHE_AGE_MAX);
+        self.cached_tables_by_user.retain(|_, (created_at, _)| now.since(*created_at) < TABLE_CACHE_AGE_MAX);
         let table: SharedReply = self.encode_host_table(now, user).into();
-        self.tables.insert(user, (now, Arc::clone(&table)));
+        self.cached_tables_by_user.insert(user, (now, Arc::clone(&table)));
         table
     }
 
     fn encode_host_table(&mut self, now: Timestamp, user: Option<UserId>) -> Vec<u8> {
         let snapshot = self.snapshots.current();
         self.rows.update(&snapshot.rows);
-        let remote_pending = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
+        let remote_jobs_by_host = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
         let user = user.unwrap_or(UserId::UNKNOWN);
         let pending = |id, cores| {
-            let remote_jobs = remote_pending.get(&id).copied().unwrap_or(0.0);
-            self.pending.pending_hundredths(now, user, id, cores, remote_jobs)
+            let remote_jobs = remote_jobs_by_host.get(&id).copied().unwrap_or(0.0);
+            self.pending.pending_load_hundredths(now, user, id, cores, remote_jobs)
         };
         encode_table(&HostTable {
             own: snapshot.local_id,
@@ -230,7 +239,7 @@ impl RequestHandler {
         })
     }
 
-    fn record_placements(&mut self, now: Timestamp, client: ClientProcess, placements: &[Placement]) -> Reply {
+    fn record_job_placements(&mut self, now: Timestamp, client: ClientProcess, placements: &[Placement]) -> Reply {
         let snapshot = self.snapshots.current();
         let placed = placements.iter().filter_map(|placement| {
             let row = snapshot.row(placement.id)?;
@@ -240,7 +249,7 @@ impl RequestHandler {
                 cores: facts::HostFacts::decode(None, &row.card.slow).0.cores,
             })
         });
-        self.tables.clear();
+        self.cached_tables_by_user.clear();
         match self.pending.record_placements(now, client, placed) {
             Ok(to_advertise) => {
                 // The send fails only if the process is exiting.
@@ -251,17 +260,22 @@ impl RequestHandler {
         }
     }
 
-    fn reserve(&mut self, now: Timestamp, client: ClientProcess, operation: ReservationOperation) -> Reply {
+    fn handle_reservation_request(
+        &mut self,
+        now: Timestamp,
+        client: ClientProcess,
+        operation: ReservationOperation,
+    ) -> Reply {
         if now.since(self.reservation_window_start) >= RESERVATION_RATE_WINDOW {
             (self.reservation_window_start, self.reservation_request_counts) = (now, BTreeMap::new());
         }
         // Claims have their own allowance, so that a user's waiting jobs cannot lock out the holders of running ones.
-        let claim_count = self
+        let request_count = self
             .reservation_request_counts
             .entry((client.user, matches!(operation, ReservationOperation::Claim(..))))
             .or_default();
-        *claim_count += 1;
-        if *claim_count > RESERVATION_REQUESTS_MAX {
+        *request_count += 1;
+        if *request_count > RESERVATION_REQUESTS_MAX {
             return Reply::Refused("too many reservation requests per second".to_owned());
         }
         self.reservations.call(client, operation)
@@ -272,7 +286,7 @@ impl RequestHandler {
     fn accept_facts(&self, user: UserId, facts: OptionalFacts) -> Reply {
         let programs_source = [FactSource::Programs]
             .into_iter()
-            .find(|source| facts.iter().any(|(number, _)| submitted_fact_kind(*source, number).is_some()));
+            .find(|source| facts.iter().any(|(number, _)| fact_kind_if_source_allowed(*source, number).is_some()));
         let source = programs_source.unwrap_or(FactSource::Sensor);
         let is_allowed = [self.info.daemon_user, UserId(0)].contains(&user)
             || programs_source.is_some() && self.info.fact_program_user == Some(user);
@@ -302,12 +316,12 @@ impl RequestHandler {
                 "only root, the daemon's own user and group peermon-admin may drain or undrain this host".to_owned(),
             );
         }
-        let drained = order.map(DrainRecord::new);
-        let write_result = drain::write(&self.info.drain_path, drained.as_ref());
-        let _ = self.core_commands.send(CoreCommand::Drained(drained));
+        let drain_record = order.map(DrainRecord::new);
+        let write_result = drain::write(&self.info.drain_path, drain_record.as_ref());
+        let _ = self.core_commands.send(CoreCommand::Drained(drain_record));
         match write_result {
             Ok(()) => Reply::Ack,
-            Err(error) => Reply::Refused(format!("{NOT_REMEMBERED}: {error}")),
+            Err(error) => Reply::Refused(format!("{DRAIN_NOT_SAVED_MESSAGE}: {error}")),
         }
     }
 
@@ -336,7 +350,12 @@ impl RequestHandler {
             bytes_out: traffic.bytes_out,
             kernel_drops: snapshot.kernel_dropped_datagrams,
             send_errors: traffic.send_errors,
-            rejects: snapshot.rejects.iter().cloned().chain(count_undecodable_facts(&snapshot.rows)).collect(),
+            rejects: snapshot
+                .rejected_datagram_counts
+                .iter()
+                .cloned()
+                .chain(count_undecodable_facts(&snapshot.rows))
+                .collect(),
             core_moved_hundredths: to_hundredths(self.shared.time_since_core_loop(now)),
             hanging: self.shared.stalls.stalled_calls(now),
             log_lines_dropped: self.shared.log.dropped_line_count(),
@@ -346,16 +365,17 @@ impl RequestHandler {
     }
 
     /// The configuration in use, and the results of the current or latest reachability probe.
-    fn diagnostics(&mut self) -> Result<Checkup, CoreBusyError> {
-        let snapshot = self.snapshots.probe()?;
-        let ProbeResults { connectivity_test, intervals } = snapshot.probe_results.clone().ok_or(CoreBusyError)?;
-        let to_peer_finding = |(id, reach): (NodeId, Reachability)| {
+    fn diagnostics(&mut self) -> Result<Checkup, CoreThreadBusyError> {
+        let snapshot = self.snapshots.run_connectivity_test()?;
+        let NetworkDiagnostics { connectivity_test, gossip_intervals_in_use: intervals } =
+            snapshot.network_diagnostics.clone().ok_or(CoreThreadBusyError)?;
+        let diagnose_peer = |(id, reach): (NodeId, Reachability)| {
             let metadata = &snapshot.row(id)?.card;
             Some(PeerFinding { name: metadata.name.clone(), address: metadata.endpoint.address, reach })
         };
         let to_interval_in_use = |(hundredths, (hosts, example))| IntervalInUse { hundredths, hosts, example };
-        let ConfigFiles { private, settings, seed_file, valid_ips, key, configured_properties: configured } =
-            ConfigFiles::clone(&snapshot.files);
+        let ConfigFilesInUse { private, settings, seed_file, valid_ips, key, overridden_properties: configured } =
+            ConfigFilesInUse::clone(&snapshot.config_files);
         let seeds = self.shared.seeds().iter().map(|line| diagnose_seed(line, &connectivity_test)).collect();
         Ok(Checkup {
             private,
@@ -365,10 +385,10 @@ impl RequestHandler {
             key,
             proc_root: self.info.proc_root.as_os_str().as_bytes().into(),
             bound: self.info.bound_address,
-            intervals: intervals.into_iter().take(REPORTED_INTERVALS_MAX).map(to_interval_in_use).collect(),
+            intervals: intervals.into_iter().take(DISTINCT_GOSSIP_INTERVALS_MAX).map(to_interval_in_use).collect(),
             examined_hundredths: connectivity_test.age_hundredths,
             is_over: connectivity_test.is_over,
-            peers: connectivity_test.peers.into_iter().filter_map(to_peer_finding).collect(),
+            peers: connectivity_test.peers.into_iter().filter_map(diagnose_peer).collect(),
             seeds,
             given: configured,
         })

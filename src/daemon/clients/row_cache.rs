@@ -22,15 +22,15 @@ struct CachedRow {
     uptime_seconds: Option<u64>,
     encoded: EncodedRow,
     /// Recent placements by this host's clients.
-    placements: Vec<PlacedJobs>,
+    recently_placed_jobs: Vec<PlacedJobs>,
 }
 
 impl CachedRow {
     fn new(row: &Arc<Row>) -> Self {
         let host = facts::host_view_from_row(row, row.introduced);
         let (cores, uptime_seconds) = (host.cores, host.uptime_seconds);
-        let placements = row.quick.as_ref().map(PlacedJobs::from_report).unwrap_or_default();
-        Self { row: Arc::clone(row), cores, uptime_seconds, encoded: EncodedRow::new(&host), placements }
+        let recently_placed_jobs = row.quick.as_ref().map(PlacedJobs::from_report).unwrap_or_default();
+        Self { row: Arc::clone(row), cores, uptime_seconds, encoded: EncodedRow::new(&host), recently_placed_jobs }
     }
 }
 
@@ -52,14 +52,14 @@ impl RowCache {
 
     /// Pending jobs per host, as advertised by peers other than `own`.
     pub fn remote_pending_jobs(&self, now: Timestamp, local_id: NodeId) -> BTreeMap<NodeId, f64> {
-        let mut sums = BTreeMap::new();
-        for host in self.0.iter().filter(|host| !host.placements.is_empty() && host.row.card.id != local_id) {
-            for placement in &host.placements {
+        let mut jobs_by_host = BTreeMap::new();
+        for host in self.0.iter().filter(|host| !host.recently_placed_jobs.is_empty() && host.row.card.id != local_id) {
+            for placement in &host.recently_placed_jobs {
                 let age = now.since(host.row.measured) + Duration::from_secs(placement.age_seconds.into());
-                *sums.entry(placement.target).or_default() += pending::decay(placement.jobs.into(), age);
+                *jobs_by_host.entry(placement.target).or_default() += pending::decay(placement.jobs.into(), age);
             }
         }
-        sums
+        jobs_by_host
     }
 
     /// All rows at `now`. `pending` computes a host's pending load from its id and CPU count.

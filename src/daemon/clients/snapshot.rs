@@ -7,7 +7,7 @@ use std::time::Duration;
 use crossbeam::channel::{Receiver, TrySendError};
 
 use crate::cluster::gossip::MembershipSummary;
-use crate::daemon::files::ConfigFiles;
+use crate::daemon::files::ConfigFilesInUse;
 use crate::daemon::net::transport::TrafficCounters;
 use crate::daemon::waker::WakingSender;
 use crate::facts;
@@ -43,22 +43,22 @@ pub(crate) struct Snapshot {
     pub rows: Vec<Arc<Row>>,
     pub summary: MembershipSummary,
     pub has_cluster_key: bool,
-    pub rejects: Vec<RejectCount>,
+    pub rejected_datagram_counts: Vec<RejectCount>,
     /// Why no address is advertised yet.
     pub no_address_reason: Option<String>,
     /// The address family that was abandoned for lack of replies.
     pub unresponsive_ip_family: Option<Family>,
     pub traffic: TrafficCounters,
     pub kernel_dropped_datagrams: u64,
-    pub files: Arc<ConfigFiles>,
-    pub probe_results: Option<ProbeResults>,
+    pub config_files: Arc<ConfigFilesInUse>,
+    pub network_diagnostics: Option<NetworkDiagnostics>,
 }
 
 /// The results of [`SnapshotRequest::Probe`].
 #[derive(Clone, Debug)]
-pub(crate) struct ProbeResults {
+pub(crate) struct NetworkDiagnostics {
     pub connectivity_test: ConnectivityTest,
-    pub intervals: BTreeMap<u32, (u32, HostName)>,
+    pub gossip_intervals_in_use: BTreeMap<u32, (u32, HostName)>,
 }
 
 impl Snapshot {
@@ -81,7 +81,7 @@ impl Snapshot {
 /// The core did not respond in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the daemon is too busy; try again in a moment")]
-pub(crate) struct CoreBusyError;
+pub(crate) struct CoreThreadBusyError;
 
 /// Requests and caches snapshots for the client thread.
 #[derive(Debug)]
@@ -107,20 +107,20 @@ impl SnapshotReader {
     }
 
     /// Starts a reachability probe and returns its results so far.
-    pub fn probe(&mut self) -> Result<&Snapshot, CoreBusyError> {
+    pub fn run_connectivity_test(&mut self) -> Result<&Snapshot, CoreThreadBusyError> {
         self.request_snapshot(SnapshotRequest::Probe)?;
         Ok(&self.latest)
     }
 
-    fn request_snapshot(&mut self, request: SnapshotRequest) -> Result<(), CoreBusyError> {
+    fn request_snapshot(&mut self, request: SnapshotRequest) -> Result<(), CoreThreadBusyError> {
         let requested_at = clock::now();
         match self.requests.sender.try_send(request) {
             Ok(()) => self.requests.waker.wake(),
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => return Err(CoreBusyError),
+            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => return Err(CoreThreadBusyError),
         }
         let deadline = requested_at.after(REPLY_TIMEOUT);
         loop {
-            self.latest = self.replies.recv_timeout(deadline.since(clock::now())).map_err(|_| CoreBusyError)?;
+            self.latest = self.replies.recv_timeout(deadline.since(clock::now())).map_err(|_| CoreThreadBusyError)?;
             // Skip late replies to earlier requests.
             if self.latest.taken_at >= requested_at
                 && (request == SnapshotRequest::Refresh || request == self.latest.request)
@@ -157,14 +157,16 @@ mod tests {
                 members_without_preferred_key: 0,
             },
             has_cluster_key: false,
-            rejects: Vec::new(),
+            rejected_datagram_counts: Vec::new(),
             no_address_reason: None,
             unresponsive_ip_family: None,
             traffic: TrafficCounters::default(),
             kernel_dropped_datagrams: number,
-            files: Arc::default(),
-            probe_results: (request == SnapshotRequest::Probe)
-                .then(|| ProbeResults { connectivity_test: ConnectivityTest::default(), intervals: BTreeMap::new() }),
+            config_files: Arc::default(),
+            network_diagnostics: (request == SnapshotRequest::Probe).then(|| NetworkDiagnostics {
+                connectivity_test: ConnectivityTest::default(),
+                gossip_intervals_in_use: BTreeMap::new(),
+            }),
         }
     }
 
@@ -202,12 +204,12 @@ mod tests {
     }
 
     #[test]
-    fn stalled_core_thread_yields_old_snapshot_and_probe_error() {
+    fn reader_keeps_old_snapshot_while_core_thread_is_stalled() {
         let (mut reader, requests, reply_sender) = reader_with_channels();
         let start = clock::now();
         for _ in 0..1_000 {
             assert_eq!(reader.current().kernel_dropped_datagrams, 0);
-            assert_eq!(reader.probe().err(), Some(CoreBusyError));
+            assert_eq!(reader.run_connectivity_test().err(), Some(CoreThreadBusyError));
         }
         // The first request has already waited for the core.
         assert!(clock::now().since(start) < REPLY_TIMEOUT * 3);
@@ -216,8 +218,8 @@ mod tests {
         let core = thread::spawn(move || {
             requests.iter().zip(2..).for_each(|(request, number)| drop(reply_sender.send(snapshot(number, request))));
         });
-        let probed = reader.probe().unwrap();
-        assert!(probed.kernel_dropped_datagrams == 2 && probed.probe_results.is_some());
+        let probed = reader.run_connectivity_test().unwrap();
+        assert!(probed.kernel_dropped_datagrams == 2 && probed.network_diagnostics.is_some());
         drop(reader);
         core.join().unwrap();
     }

@@ -128,7 +128,7 @@ fn journal_priority_prefix(level: Level) -> &'static str {
 }
 
 /// Logs a membership event. `allows` applies the rate limit to a line of the given length.
-pub(super) fn log_event(event: &Event, allows: impl FnOnce(usize) -> bool) {
+pub(super) fn log_event(event: &Event, rate_limit_allows: impl FnOnce(usize) -> bool) {
     let line = match event {
         Event::Joined { name, address } => format!("joined: {name} ({address})"),
         Event::Left { name, address } => format!("left: {name} ({address})"),
@@ -147,13 +147,13 @@ pub(super) fn log_event(event: &Event, allows: impl FnOnce(usize) -> bool) {
             );
         }
     };
-    if allows(line.len()) {
+    if rate_limit_allows(line.len()) {
         info!("{line}");
     }
 }
 
 /// Logs how many lines the rate limit suppressed.
-pub(super) fn log_suppressed(lines: u64) {
+pub(super) fn log_suppressed_line_count(lines: u64) {
     if lines > 0 {
         info!("suppressed {lines} more host events in the last minute; see peermon events");
     }
@@ -161,13 +161,13 @@ pub(super) fn log_suppressed(lines: u64) {
 
 /// Summarises rejected datagrams.
 #[derive(Debug, Default)]
-pub(super) struct RejectSummary {
+pub(super) struct RejectedDatagramLogger {
     previous: Vec<RejectCount>,
 }
 
-impl RejectSummary {
+impl RejectedDatagramLogger {
     /// Logs the increase in `rejects` since the last call, if any.
-    pub fn log_increase(&mut self, rejects: Vec<RejectCount>) {
+    pub fn log_new_rejections(&mut self, rejects: Vec<RejectCount>) {
         let previous_count =
             |reason: &str| self.previous.iter().find(|reject| reject.reason == reason).map_or(0, |reject| reject.count);
         let mut parts = Vec::new();

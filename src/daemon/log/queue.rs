@@ -123,7 +123,7 @@ impl LogQueueState {
     }
 
     /// Completes an item. Returns the number of dropped lines to report now.
-    fn finish_item(&self, item: &LogItem, is_written: bool) -> u64 {
+    fn record_write_result(&self, item: &LogItem, is_written: bool) -> u64 {
         let mut queued = self.lock_queued();
         queued.is_writing = false;
         if let LogItem::Line(line) = item {
@@ -143,11 +143,11 @@ fn writer_loop(shared: &LogQueueState, stalls: &StallTracker) {
         let is_written = match &mut item {
             LogItem::Redirect(_) => true,
             LogItem::Line(line) => {
-                let _writing = stalls.begin(&description);
+                let _writing = stalls.track_call(&description);
                 target.write(line).is_ok()
             }
         };
-        let dropped = shared.finish_item(&item, is_written);
+        let dropped = shared.record_write_result(&item, is_written);
         if let LogItem::Redirect(file) = item {
             description = format!("writing the log to {}", file.path.display()).into();
             target = LogSink::File(file);

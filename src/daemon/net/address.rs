@@ -7,7 +7,7 @@ use tracing::warn;
 
 use super::scan_gate::InterfaceScanThrottle;
 use crate::cluster::gossip::Identity;
-use crate::config::{DaemonSettings, FileSource};
+use crate::config::{DaemonSettings, DefaultOrExplicitPath};
 use crate::daemon::command::ResolvedSeeds;
 use crate::facts::HostFacts;
 use crate::model::{
@@ -18,7 +18,7 @@ use crate::os::net::sockets::ListenAddress;
 use crate::wire::datagram::{MetadataError, check_metadata};
 
 /// The addresses to listen on. A configured loopback address is bound exclusively.
-pub(crate) fn listen_mode(settings: &DaemonSettings) -> ListenAddress {
+pub(crate) fn listen_address(settings: &DaemonSettings) -> ListenAddress {
     bound_address(settings).map_or(ListenAddress::All, ListenAddress::Only)
 }
 
@@ -47,9 +47,9 @@ const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time without replies before switching to the other address family, if that one works. A family that has worked
 /// before gets three gossip intervals, and at least 5 s.
-const INITIAL_SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
-const SILENCE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
-const SILENCE_TIMEOUT_INTERVALS: u32 = 3;
+const FIRST_REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+const NO_REPLY_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+const NO_REPLY_GOSSIP_INTERVALS: u32 = 3;
 
 /// Maximum number of known peers that supplement the seeds when choosing a route.
 pub(crate) const KNOWN_PEERS_MAX: usize = 64;
@@ -63,13 +63,13 @@ pub(crate) struct AddressTracker {
     seeds: ResolvedSeeds,
     identity: Identity,
     state: AdvertisingState,
-    silent_family: Option<Family>,
+    unresponsive_ip_family: Option<Family>,
     /// No local address has a route to any known peer.
     is_address_lost: bool,
     /// A candidate that awaits a second scan, because an interface gains its addresses one by one.
-    candidate: Option<Identity>,
+    unconfirmed_identity: Option<Identity>,
     scan_throttle: InterfaceScanThrottle,
-    /// The last result of [`Self::metadata_capacity`], which every sample needs, and the identity that it is for.
+    /// The last result of [`Self::metadata_bytes_available`], which every sample needs, and the identity that it is for.
     cached_metadata_capacity: Option<(Identity, usize)>,
 }
 
@@ -118,7 +118,7 @@ impl AddressTracker {
             name,
             endpoint: Endpoint { address: NO_ADDRESS, port, salt: 0 },
             extra_addresses: Vec::new(),
-            metadata_facts: configured_facts(settings.labels.clone()),
+            encoded_metadata: configured_facts(settings.labels.clone()),
             key_ids,
         };
         let state = AdvertisingState::Waiting(AdvertiseError::NoNetwork);
@@ -130,9 +130,9 @@ impl AddressTracker {
             seeds,
             identity,
             state,
-            silent_family: None,
+            unresponsive_ip_family: None,
             is_address_lost: false,
-            candidate: None,
+            unconfirmed_identity: None,
             scan_throttle: InterfaceScanThrottle::default(),
             cached_metadata_capacity: None,
         };
@@ -156,10 +156,10 @@ impl AddressTracker {
     }
 
     /// From now on, scans only after changes. `file_limit` is the limit on open files.
-    pub fn watch_changes(&mut self, file_limit: u64) {
+    pub fn watch_interface_changes(&mut self, file_limit: u64) {
         // A configured address is never scanned again once it is advertised.
         if !matches!(self.preference, AddressPreference::Address(_)) {
-            self.scan_throttle = InterfaceScanThrottle::subscribe(file_limit);
+            self.scan_throttle = InterfaceScanThrottle::with_change_monitor(file_limit);
         }
     }
 
@@ -189,12 +189,12 @@ impl AddressTracker {
     }
 
     /// The address family that was abandoned for lack of replies.
-    pub fn silent_family(&self) -> Option<Family> {
-        self.silent_family
+    pub fn unresponsive_ip_family(&self) -> Option<Family> {
+        self.unresponsive_ip_family
     }
 
     /// Warns if peers with the same valid_ips file would reject this host.
-    pub fn warn_if_not_allowed(&self, valid_ips: &FileSource) {
+    pub fn warn_if_not_in_valid_ips(&self, valid_ips: &DefaultOrExplicitPath) {
         let address = self.identity.endpoint.address;
         if self.no_address_reason().is_none() && !self.allowed_networks.accepts(address) {
             let file = valid_ips.path().display();
@@ -218,8 +218,8 @@ impl AddressTracker {
 
     /// Applies reloaded labels and keys if they fit in the host metadata.
     pub fn set_labels(&mut self, labels: Vec<Label>, key_ids: Vec<u8>) -> Result<(), IdentityError> {
-        let mut identity = Identity { metadata_facts: configured_facts(labels), key_ids, ..self.identity.clone() };
-        trim_identity_to_fit(&mut identity, self.interval)?;
+        let mut identity = Identity { encoded_metadata: configured_facts(labels), key_ids, ..self.identity.clone() };
+        drop_addresses_to_fit_metadata(&mut identity, self.interval)?;
         self.identity = identity;
         // More secondary addresses may fit now.
         self.scan_throttle.invalidate();
@@ -227,7 +227,7 @@ impl AddressTracker {
     }
 
     /// Bytes of host metadata that remain for facts.
-    pub fn metadata_capacity(&mut self) -> usize {
+    pub fn metadata_bytes_available(&mut self) -> usize {
         if let Some((_, capacity)) =
             self.cached_metadata_capacity.as_ref().filter(|(identity, _)| *identity == self.identity)
         {
@@ -238,7 +238,7 @@ impl AddressTracker {
             // Assume the longest kind of address.
             identity.endpoint.address = Ipv6Addr::LOCALHOST.into();
         }
-        let capacity = check_metadata(&provisional_metadata(&identity, self.interval)).unwrap_or(0);
+        let capacity = check_metadata(&metadata_for_size_check(&identity, self.interval)).unwrap_or(0);
         self.cached_metadata_capacity = Some((self.identity.clone(), capacity));
         capacity
     }
@@ -249,14 +249,14 @@ impl AddressTracker {
             return None;
         }
         let mut identity = Identity { name, ..self.identity.clone() };
-        trim_identity_to_fit(&mut identity, self.interval).ok()?;
+        drop_addresses_to_fit_metadata(&mut identity, self.interval).ok()?;
         self.scan_throttle.invalidate();
         self.identity = identity.clone();
         Some(identity)
     }
 
     /// Whether valid_ips contains `interfaces`.
-    pub fn follows_interfaces(&self) -> bool {
+    pub fn allowlist_uses_interfaces(&self) -> bool {
         self.allowed_networks.follows_interfaces()
     }
 
@@ -268,21 +268,21 @@ impl AddressTracker {
 
     /// Time until the next scan. `normal_interval` applies once the address is stable.
     pub fn scan_interval(&self, now: Timestamp, normal_interval: Duration) -> Duration {
-        let is_settled = match self.state {
+        let is_address_stable = match self.state {
             AdvertisingState::Waiting(_) => false,
             AdvertisingState::Since(since) => {
-                self.candidate.is_none() && !self.is_address_lost && now.since(since) > ADDRESS_STABLE_AFTER
+                self.unconfirmed_identity.is_none() && !self.is_address_lost && now.since(since) > ADDRESS_STABLE_AFTER
             }
         };
-        if is_settled { normal_interval } else { FAST_SCAN_INTERVAL.min(normal_interval) }
+        if is_address_stable { normal_interval } else { FAST_SCAN_INTERVAL.min(normal_interval) }
     }
 
     /// Rescans the addresses if they may have changed. Returns the new identity when a change is confirmed.
-    pub fn scan(&mut self, now: Timestamp, uptime: Duration, activity: &PeerActivity) -> Option<Identity> {
+    pub fn rescan_addresses(&mut self, now: Timestamp, uptime: Duration, activity: &PeerActivity) -> Option<Identity> {
         if matches!((&self.preference, &self.state), (AddressPreference::Address(_), AdvertisingState::Since(_))) {
             return None;
         }
-        let family_abandoned = self.abandon_silent_family(now, activity);
+        let family_abandoned = self.abandon_unresponsive_family(now, activity);
         if family_abandoned {
             self.scan_throttle.invalidate();
         }
@@ -295,26 +295,27 @@ impl AddressTracker {
         };
         self.is_address_lost = false;
         let identity = self.identity_with_addresses(advertised).ok()?;
-        let is_same = identity == self.identity;
-        let is_confirmed = match self.state {
+        let is_identity_unchanged = identity == self.identity;
+        let is_change_confirmed = match self.state {
             // The network was already up; only name resolution was missing.
             AdvertisingState::Waiting(AdvertiseError::Unresolved) => true,
             AdvertisingState::Waiting(_) => false,
             AdvertisingState::Since(_) => family_abandoned,
         };
-        if is_same && self.no_address_reason().is_none() {
+        if is_identity_unchanged && self.no_address_reason().is_none() {
             self.scan_throttle.record_unchanged_scan(now);
-            self.candidate = None;
+            self.unconfirmed_identity = None;
             return None;
         }
-        if !is_same
-            && !is_confirmed
-            && self.candidate.as_ref().map(|candidate| candidate.endpoint) != Some(identity.endpoint)
+        if !is_identity_unchanged
+            && !is_change_confirmed
+            && self.unconfirmed_identity.as_ref().map(|unconfirmed_identity| unconfirmed_identity.endpoint)
+                != Some(identity.endpoint)
         {
-            self.candidate = Some(identity);
+            self.unconfirmed_identity = Some(identity);
             return None;
         }
-        self.candidate = None;
+        self.unconfirmed_identity = None;
         if self.no_address_reason().is_some() || identity.endpoint != self.identity.endpoint {
             self.state = AdvertisingState::Since(now);
         }
@@ -324,7 +325,7 @@ impl AddressTracker {
 
     /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.
     fn handle_no_address(&mut self, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
-        self.candidate = None;
+        self.unconfirmed_identity = None;
         match &mut self.state {
             AdvertisingState::Waiting(previous_error) => *previous_error = error,
             AdvertisingState::Since(_) => {
@@ -345,22 +346,22 @@ impl AddressTracker {
         if addresses::has_only_loopback() {
             return Ipv4Addr::LOCALHOST.into();
         }
-        let sole_address =
-            addresses::sole_usable_address().filter(|_| self.seeds.is_unresolved && uptime >= SEED_RESOLVE_TIMEOUT);
+        let sole_address = addresses::sole_usable_address()
+            .filter(|_| self.seeds.has_unresolved_names && uptime >= SEED_RESOLVE_TIMEOUT);
         sole_address.unwrap_or(NO_ADDRESS)
     }
 
     fn choose_addresses(&self, known_peers: &[SocketAddr]) -> Result<AdvertisedAddresses, AdvertiseError> {
         let advertised_address = self.no_address_reason().is_none().then_some(self.identity.endpoint.address);
         let peers = [&self.seeds.addresses, known_peers].concat();
-        let needs = AddressRequirements {
+        let requirements = AddressRequirements {
             peers: &peers,
-            has_unresolved_seeds: self.seeds.is_unresolved,
+            has_unresolved_seeds: self.seeds.has_unresolved_names,
             allowlist: self.allowed_networks.clone(),
             current_address: advertised_address,
-            silent_family: self.silent_family,
+            unresponsive_family: self.unresponsive_ip_family,
         };
-        addresses::choose(&self.preference, &needs, self.identity.endpoint.port)
+        addresses::choose_advertised_addresses(&self.preference, &requirements, self.identity.endpoint.port)
     }
 
     /// This host's identity with the given addresses.
@@ -370,29 +371,29 @@ impl AddressTracker {
     ) -> Result<Identity, IdentityError> {
         let endpoint = Endpoint { address, ..self.identity.endpoint };
         let mut identity = Identity { endpoint, extra_addresses: more_addresses, ..self.identity.clone() };
-        trim_identity_to_fit(&mut identity, self.interval)?;
+        drop_addresses_to_fit_metadata(&mut identity, self.interval)?;
         Ok(identity)
     }
 
     /// Marks the advertised family as silent if only the other family gets replies. Returns whether it did.
-    fn abandon_silent_family(&mut self, now: Timestamp, activity: &PeerActivity) -> bool {
+    fn abandon_unresponsive_family(&mut self, now: Timestamp, activity: &PeerActivity) -> bool {
         let AdvertisingState::Since(since) = self.state else { return false };
         let family = Family::from_address(self.identity.endpoint.address);
         let other_family = match family {
             Family::V4 => Family::V6,
             Family::V6 => Family::V4,
         };
-        let established_timeout = (self.interval * SILENCE_TIMEOUT_INTERVALS).max(SILENCE_TIMEOUT_MIN);
+        let timeout_after_first_reply = (self.interval * NO_REPLY_GOSSIP_INTERVALS).max(NO_REPLY_TIMEOUT_MIN);
         let (last_reply, timeout) = match activity.last_received(family) {
-            Some(last_reply) if last_reply >= since => (last_reply, established_timeout),
-            Some(_) | None => (since, INITIAL_SILENCE_TIMEOUT),
+            Some(last_reply) if last_reply >= since => (last_reply, timeout_after_first_reply),
+            Some(_) | None => (since, FIRST_REPLY_TIMEOUT),
         };
         let other_family_replies = activity
             .last_received(other_family)
             .is_some_and(|reply_time| reply_time > last_reply && now.since(reply_time) <= timeout);
         let is_silent = other_family_replies && now.since(last_reply) >= timeout;
         if is_silent {
-            self.silent_family = Some(family);
+            self.unresponsive_ip_family = Some(family);
         }
         is_silent
     }
@@ -411,9 +412,9 @@ pub fn address_preference(settings: &DaemonSettings) -> AddressPreference {
 }
 
 /// Drops secondary addresses until the host metadata fits.
-fn trim_identity_to_fit(identity: &mut Identity, interval: Duration) -> Result<(), MetadataError> {
+fn drop_addresses_to_fit_metadata(identity: &mut Identity, interval: Duration) -> Result<(), MetadataError> {
     loop {
-        match check_metadata(&provisional_metadata(identity, interval)) {
+        match check_metadata(&metadata_for_size_check(identity, interval)) {
             Err(MetadataError::TooLong(_)) if identity.extra_addresses.pop().is_some() => {}
             result => return result.map(drop),
         }
@@ -421,7 +422,7 @@ fn trim_identity_to_fit(identity: &mut Identity, interval: Duration) -> Result<(
 }
 
 /// A provisional metadata record, for size checks.
-fn provisional_metadata(identity: &Identity, interval: Duration) -> HostMetadata {
+fn metadata_for_size_check(identity: &Identity, interval: Duration) -> HostMetadata {
     HostMetadata {
         id: identity.endpoint.id(),
         version: Version::default(),
@@ -433,7 +434,7 @@ fn provisional_metadata(identity: &Identity, interval: Duration) -> HostMetadata
         interval: Age::from_duration(interval),
         collector: false,
         signed: None,
-        slow: identity.metadata_facts.clone(),
+        slow: identity.encoded_metadata.clone(),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::model::HostName;
 use crate::os::entropy;
 
 /// Resolved in the DNS search domains.
-const DISCOVERY_NAME: &str = "peermon";
+const DISCOVERY_HOST_NAME: &str = "peermon";
 
 /// RFC 2782.
 const SRV_SERVICE: &str = "_peermon._udp";
@@ -21,13 +21,13 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 const ADDRESSES_MAX: usize = 64;
 
 /// The entry that represents discovery in the seed list.
-pub(crate) fn seed_entry(port: u16) -> Option<HostAddress> {
-    Some(HostAddress::Name(DISCOVERY_NAME.parse::<HostName>().ok()?, port))
+pub(crate) fn discovery_seed_host(port: u16) -> Option<HostAddress> {
+    Some(HostAddress::Name(DISCOVERY_HOST_NAME.parse::<HostName>().ok()?, port))
 }
 
 /// Candidate peer addresses.
 pub(crate) fn discover_peers(port: u16) -> Vec<SocketAddr> {
-    let resolved = resolve(DISCOVERY_NAME, port);
+    let resolved = resolve(DISCOVERY_HOST_NAME, port);
     if !resolved.is_empty() {
         return resolved;
     }

@@ -9,23 +9,24 @@ use crate::model::Timestamp;
 use crate::wire::limits::SEAL_OVERHEAD;
 
 /// An ICMP error arrives within one round trip.
-const RETENTION: Duration = Duration::from_secs(1);
+const RETENTION_PERIOD: Duration = Duration::from_secs(1);
 
 /// One second of datagrams during a mass start. Beyond this, a closed port is detected by timeout.
 const ENTRIES_MAX: usize = 1_024;
 
 /// Bytes compared. Every datagram has at least this many, and they are unpredictable. Linux quotes about 500.
-const PREFIX_LEN: usize = SEAL_OVERHEAD;
+const COMPARED_PREFIX_BYTES: usize = SEAL_OVERHEAD;
 
 /// Prefixes and destinations of recent datagrams.
 #[derive(Debug, Default)]
-pub(crate) struct SentDatagrams(VecDeque<(Timestamp, SocketAddr, [u8; PREFIX_LEN])>);
+pub(crate) struct SentDatagrams(VecDeque<(Timestamp, SocketAddr, [u8; COMPARED_PREFIX_BYTES])>);
 
 impl SentDatagrams {
     /// Records a sent datagram.
     pub fn record(&mut self, now: Timestamp, destination: SocketAddr, datagram: &[u8]) {
         let Some(prefix) = datagram.first_chunk() else { return };
-        while self.0.len() >= ENTRIES_MAX || self.0.front().is_some_and(|(sent_at, ..)| now.since(*sent_at) > RETENTION)
+        while self.0.len() >= ENTRIES_MAX
+            || self.0.front().is_some_and(|(sent_at, ..)| now.since(*sent_at) > RETENTION_PERIOD)
         {
             self.0.pop_front();
         }
@@ -33,10 +34,10 @@ impl SentDatagrams {
     }
 
     /// Whether `quoted` matches a datagram recently sent to `destination`.
-    pub fn contains(&self, now: Timestamp, destination: SocketAddr, quoted: &[u8]) -> bool {
-        let Some(quoted) = quoted.first_chunk::<PREFIX_LEN>() else { return false };
-        let recent = self.0.iter().rev().take_while(|(sent_at, ..)| now.since(*sent_at) <= RETENTION);
-        recent.into_iter().any(|(_, address, prefix)| *address == destination && prefix == quoted)
+    pub fn contains(&self, now: Timestamp, destination: SocketAddr, icmp_quoted_bytes: &[u8]) -> bool {
+        let Some(icmp_quoted_bytes) = icmp_quoted_bytes.first_chunk::<COMPARED_PREFIX_BYTES>() else { return false };
+        let recent = self.0.iter().rev().take_while(|(sent_at, ..)| now.since(*sent_at) <= RETENTION_PERIOD);
+        recent.into_iter().any(|(_, address, prefix)| *address == destination && prefix == icmp_quoted_bytes)
     }
 }
 
@@ -45,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn matches_only_recent_datagrams_to_same_address() {
+    fn sent_datagram_lookup_needs_same_address_and_recent_send() {
         let at = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
         let [destination, other_destination] =
             [1, 2].map(|last_octet| SocketAddr::from(([10, 0, 0, last_octet], 1288)));
@@ -54,12 +55,12 @@ mod tests {
         sent.record(at(0), destination, &datagram);
         assert!(
             sent.contains(at(1_000), destination, &datagram)
-                && sent.contains(at(5), destination, &datagram[..PREFIX_LEN])
+                && sent.contains(at(5), destination, &datagram[..COMPARED_PREFIX_BYTES])
         );
         assert!(!sent.contains(at(1_001), destination, &datagram), "too late");
         assert!(!sent.contains(at(5), other_destination, &datagram));
-        for quoted in [&[][..], &datagram[..PREFIX_LEN - 1], &datagram[1..], &[0; 100]] {
-            assert!(!sent.contains(at(5), destination, quoted), "{quoted:?}");
+        for icmp_quoted_bytes in [&[][..], &datagram[..COMPARED_PREFIX_BYTES - 1], &datagram[1..], &[0; 100]] {
+            assert!(!sent.contains(at(5), destination, icmp_quoted_bytes), "{icmp_quoted_bytes:?}");
         }
     }
 
@@ -72,7 +73,7 @@ mod tests {
         }
         assert_eq!(sent.0.len(), ENTRIES_MAX);
         assert!(sent.contains(Timestamp::ZERO, destination, &9_999u32.to_be_bytes().repeat(8)));
-        sent.record(Timestamp::ZERO.after(RETENTION * 2), destination, &[1; PREFIX_LEN]);
+        sent.record(Timestamp::ZERO.after(RETENTION_PERIOD * 2), destination, &[1; COMPARED_PREFIX_BYTES]);
         assert_eq!(sent.0.len(), 1);
     }
 }

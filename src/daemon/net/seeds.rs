@@ -32,7 +32,7 @@ const ADDRESSES_PER_NAME_MAX: usize = 4;
 const CONCURRENT_LOOKUPS_MAX: usize = 4;
 
 /// Results are delivered in batches at this interval.
-const BATCH_INTERVAL: Duration = Duration::from_millis(250);
+const RESULT_BATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A request to the resolver thread.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub(crate) fn ip_literal_seeds(seed_hosts: &[HostAddress]) -> ResolvedSeeds {
         HostAddress::Name(..) => None,
     };
     let addresses: Vec<SocketAddr> = seed_hosts.iter().filter_map(address).collect();
-    ResolvedSeeds { is_unresolved: addresses.len() < seed_hosts.len(), addresses }
+    ResolvedSeeds { has_unresolved_names: addresses.len() < seed_hosts.len(), addresses }
 }
 
 /// A line of machines.txt with its addresses.
@@ -71,7 +71,7 @@ pub(crate) struct LocalEndpoint {
 }
 
 impl LocalEndpoint {
-    fn matches(self, seed: SocketAddr) -> bool {
+    fn is_own_address(self, seed: SocketAddr) -> bool {
         match self.listen {
             ListenAddress::All => addresses::is_own_endpoint(seed, self.port),
             // Several daemons can share loopback, each with its own address.
@@ -80,85 +80,86 @@ impl LocalEndpoint {
     }
 
     fn resolved_entry(self, host: &HostAddress, addresses: Vec<SocketAddr>) -> ResolvedSeedEntry {
-        let is_local = addresses.iter().any(|address| self.matches(*address));
+        let is_local = addresses.iter().any(|address| self.is_own_address(*address));
         ResolvedSeedEntry { host: host.clone(), addresses, is_local }
     }
 
-    fn remote_seeds(self, lines: &[ResolvedSeedEntry]) -> ResolvedSeeds {
+    fn remote_seeds(self, seed_entries: &[ResolvedSeedEntry]) -> ResolvedSeeds {
         let mut addresses: Vec<SocketAddr> =
-            lines.iter().flat_map(|resolved_entry| resolved_entry.addresses.iter().copied()).collect();
-        addresses.retain(|seed| !self.matches(*seed));
+            seed_entries.iter().flat_map(|resolved_entry| resolved_entry.addresses.iter().copied()).collect();
+        addresses.retain(|seed| !self.is_own_address(*seed));
         addresses.sort_unstable();
         addresses.dedup();
         ResolvedSeeds {
             addresses,
-            is_unresolved: lines.iter().any(|resolved_entry| resolved_entry.addresses.is_empty()),
+            has_unresolved_names: seed_entries.iter().any(|resolved_entry| resolved_entry.addresses.is_empty()),
         }
     }
 }
 
 /// Resolves seed lists until the request channel closes, and sends the core all addresses except this host's.
-/// `on_lines` receives the result for each line. If `use_discovery` is set, an empty list triggers DNS discovery.
+/// `on_seeds_resolved` receives the result for each line. If `use_discovery` is set, an empty list triggers DNS discovery.
 pub(crate) fn resolver_loop(
     requests: &Receiver<ResolverRequest>,
     commands: &WakingSender<CoreCommand>,
     local: LocalEndpoint,
     use_discovery: bool,
-    is_alone: impl Fn() -> bool,
-    on_lines: impl Fn(Vec<ResolvedSeedEntry>),
+    has_no_peer_contact: impl Fn() -> bool,
+    on_seeds_resolved: impl Fn(Vec<ResolvedSeedEntry>),
 ) {
     let Ok(ResolverRequest::SetSeeds(mut seed_hosts)) = requests.recv() else { return };
     let mut retry_delay = RETRY_DELAY_MIN;
     let mut had_unresolved = false;
     let mut last_sent = None;
-    let mut publish = |lines: &[ResolvedSeedEntry], force: bool| {
-        let seeds = local.remote_seeds(lines);
-        on_lines(lines.to_vec());
+    let mut publish = |seed_entries: &[ResolvedSeedEntry], force: bool| {
+        let seeds = local.remote_seeds(seed_entries);
+        on_seeds_resolved(seed_entries.to_vec());
         let should_send = force || last_sent.as_ref() != Some(&seeds);
         last_sent = Some(seeds.clone());
         !should_send || commands.send(CoreCommand::Seeds(seeds)).is_ok()
     };
-    let unresolved_line =
+    let unresolved_entry =
         |host: &HostAddress| local.resolved_entry(host, ip_literal_seeds(std::slice::from_ref(host)).addresses);
-    let mut lines: Vec<ResolvedSeedEntry> = Vec::new();
+    let mut seed_entries: Vec<ResolvedSeedEntry> = Vec::new();
     let mut is_new_list = true;
     loop {
         // Deliver literal addresses before any lookup.
         if std::mem::take(&mut is_new_list) {
-            lines = seed_hosts.iter().map(unresolved_line).collect();
-            if !publish(&lines, true) {
+            seed_entries = seed_hosts.iter().map(unresolved_entry).collect();
+            if !publish(&seed_entries, true) {
                 return;
             }
         }
-        let mut is_core_alive = true;
+        let mut is_core_thread_running = true;
         resolve_all(&seed_hosts, |batch| {
             for (index, addresses) in batch {
                 // Keep the last known addresses if a lookup fails.
                 if !addresses.is_empty() {
-                    lines[*index] = local.resolved_entry(&seed_hosts[*index], addresses.clone());
+                    seed_entries[*index] = local.resolved_entry(&seed_hosts[*index], addresses.clone());
                 }
             }
-            is_core_alive &= publish(&lines, false);
+            is_core_thread_running &= publish(&seed_entries, false);
         });
         let needs_discovery = use_discovery && seed_hosts.is_empty();
-        if needs_discovery && is_alone() {
+        if needs_discovery && has_no_peer_contact() {
             let discovered = discovery::discover_peers(local.port);
-            if let Some(host) = discovery::seed_entry(local.port).filter(|_| !discovered.is_empty()) {
-                lines = vec![local.resolved_entry(&host, discovered)];
-                is_core_alive &= publish(&lines, false);
+            if let Some(host) = discovery::discovery_seed_host(local.port).filter(|_| !discovered.is_empty()) {
+                seed_entries = vec![local.resolved_entry(&host, discovered)];
+                is_core_thread_running &= publish(&seed_entries, false);
             }
         }
-        if !is_core_alive {
+        if !is_core_thread_running {
             return;
         }
-        let has_unresolved = lines.iter().any(|resolved_entry| resolved_entry.addresses.is_empty());
+        let has_unresolved = seed_entries.iter().any(|resolved_entry| resolved_entry.addresses.is_empty());
         if has_unresolved && !had_unresolved {
             info!("some seed host names do not resolve yet; retrying");
         }
         had_unresolved = has_unresolved;
-        let has_names = needs_discovery || seed_hosts.iter().any(|host| matches!(host, HostAddress::Name(..)));
-        let should_retry = has_unresolved || is_alone();
-        let delay = match (has_names, should_retry) {
+        let has_names_to_resolve =
+            needs_discovery || seed_hosts.iter().any(|host| matches!(host, HostAddress::Name(..)));
+        let should_retry = has_unresolved || has_no_peer_contact();
+        let delay = match (has_names_to_resolve, should_retry) {
             (true, true) => retry_delay,
             (true, false) => REFRESH_INTERVAL,
             (false, _) => Duration::MAX,
@@ -182,7 +183,7 @@ pub(crate) fn resolver_loop(
 /// Returns the addresses resolved within `timeout`, and whether any name remains unresolved.
 #[must_use]
 pub fn resolve_with_timeout(seed_hosts: Vec<HostAddress>, timeout: Duration) -> (Vec<SocketAddr>, bool) {
-    let ResolvedSeeds { mut addresses, is_unresolved } = ip_literal_seeds(&seed_hosts);
+    let ResolvedSeeds { mut addresses, has_unresolved_names: is_unresolved } = ip_literal_seeds(&seed_hosts);
     let (results, receiver) = channel::unbounded();
     let mut unresolved_count = seed_hosts.iter().filter(|host| matches!(host, HostAddress::Name(..))).count();
     if is_unresolved {
@@ -229,10 +230,10 @@ fn resolve_all(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(usize, Ve
         let mut batch = Vec::new();
         let mut last_delivery = clock::now();
         loop {
-            let received = receiver.recv_timeout(BATCH_INTERVAL);
+            let received = receiver.recv_timeout(RESULT_BATCH_INTERVAL);
             let is_done = received == Err(RecvTimeoutError::Disconnected);
             batch.extend(received);
-            if is_done || !batch.is_empty() && clock::now().since(last_delivery) >= BATCH_INTERVAL {
+            if is_done || !batch.is_empty() && clock::now().since(last_delivery) >= RESULT_BATCH_INTERVAL {
                 on_batch(&batch);
                 batch.clear();
                 last_delivery = clock::now();

@@ -52,7 +52,7 @@ pub(crate) struct Transport {
     /// Time of the last address change.
     address_changed_at: Timestamp,
     /// Forwards backfill messages to the history store.
-    backfill_sender: Sender<(NodeId, BackfillMessage)>,
+    history_message_sender: Sender<(NodeId, BackfillMessage)>,
 }
 
 impl Transport {
@@ -60,7 +60,7 @@ impl Transport {
         now: Timestamp,
         membership: Membership,
         sockets: GossipSockets,
-        backfill_sender: Sender<(NodeId, BackfillMessage)>,
+        history_message_sender: Sender<(NodeId, BackfillMessage)>,
     ) -> Self {
         Self {
             membership,
@@ -73,44 +73,49 @@ impl Transport {
             first_peer_address: None,
             last_received: [None; 2],
             address_changed_at: now,
-            backfill_sender,
+            history_message_sender,
         }
     }
 
     /// Feeds `input` to the membership and performs the resulting actions.
     pub fn handle_input(&mut self, input: NodeInput) {
         self.membership.handle_input(clock::now(), input);
-        self.run_actions();
+        self.run_membership_actions();
     }
 
     /// Publishes a new sample of this host.
-    pub fn publish(&mut self, sample: &HostFacts) {
-        self.membership.publish(clock::now(), sample);
-        self.run_actions();
+    pub fn publish_local_sample(&mut self, sample: &HostFacts) {
+        self.membership.publish_metrics(clock::now(), sample);
+        self.run_membership_actions();
     }
 
     /// Receives datagrams, then runs timers. In this order, a queued heartbeat is not counted as missed.
-    pub fn receive_and_tick(&mut self, buffer: &mut ReceiveBuffer, is_ready: impl Fn(usize) -> bool) {
+    pub fn receive_datagrams_and_run_timers(&mut self, buffer: &mut ReceiveBuffer, is_ready: impl Fn(usize) -> bool) {
         let sockets = Arc::clone(&self.sockets);
-        sockets.receive(buffer, RECEIVE_BATCH_SIZE, is_ready, |arrival| self.handle_socket_event(arrival));
+        sockets.receive_datagrams(buffer, RECEIVE_BATCH_SIZE, is_ready, |socket_event| {
+            self.handle_socket_event(socket_event)
+        });
         if self.membership.deadline() <= clock::now() {
             self.handle_input(NodeInput::Tick);
         }
     }
 
     /// Processes ICMP errors for sent datagrams.
-    pub fn receive_errors(&mut self, buffer: &mut ReceiveBuffer) {
+    pub fn receive_socket_errors(&mut self, buffer: &mut ReceiveBuffer) {
         let sockets = Arc::clone(&self.sockets);
-        sockets.receive_errors(buffer, RECEIVE_BATCH_SIZE, |arrival| self.handle_socket_event(arrival));
+        sockets.receive_errors(buffer, RECEIVE_BATCH_SIZE, |socket_event| self.handle_socket_event(socket_event));
     }
 
-    fn handle_socket_event(&mut self, arrival: SocketEvent<'_>) {
-        match arrival {
+    fn handle_socket_event(&mut self, socket_event: SocketEvent<'_>) {
+        match socket_event {
             SocketEvent::Datagram { from, to, queue_delay: lag, bytes } => {
                 self.traffic.datagrams_in += 1;
                 self.traffic.bytes_in += bytes.len() as u64;
                 let now = clock::now();
-                match (self.membership.receive(now, from, to, lag, bytes), self.membership.is_messaging_disabled()) {
+                match (
+                    self.membership.receive_datagram(now, from, to, lag, bytes),
+                    self.membership.is_messaging_disabled(),
+                ) {
                     // The route back to this peer reveals a usable local address.
                     (ReceiveOutcome::Accepted | ReceiveOutcome::Hello, true) => {
                         self.is_scan_due |= self.first_peer_address.replace(from).is_none();
@@ -121,7 +126,7 @@ impl Transport {
                     (ReceiveOutcome::Rejected(reason), _) => debug!("rejected a datagram from {from}: {reason:?}"),
                     (ReceiveOutcome::Hello, false) => {}
                 }
-                self.run_actions();
+                self.run_membership_actions();
             }
             SocketEvent::Refused { address, original_payload: quoted } => {
                 if self.recent_sends.contains(clock::now(), address, quoted) {
@@ -132,19 +137,21 @@ impl Transport {
     }
 
     /// Performs all pending actions of the membership.
-    pub fn run_actions(&mut self) {
+    pub fn run_membership_actions(&mut self) {
         while let Some(action) = self.membership.poll(clock::now()) {
             match action {
                 IoAction::Transmission(transmit) => self.transmit(&transmit),
                 // If the queue is full, the requester retries.
-                IoAction::Backfill(sender, message) => drop(self.backfill_sender.try_send((sender, message))),
+                IoAction::Backfill(sender, message) => drop(self.history_message_sender.try_send((sender, message))),
                 IoAction::Measure => self.is_sample_due = true,
                 IoAction::GenerateSession => {
                     let is_authentic = self.membership.session().public_key().is_some();
                     self.membership
                         .start_session(clock::now(), SessionKeys::generate(entropy::random_bytes(), is_authentic));
                 }
-                IoAction::Event(event) => log::log_event(&event, |line_len| self.log_rate_limiter.allows(line_len)),
+                IoAction::Event(event) => {
+                    log::log_event(&event, |line_len| self.log_rate_limiter.try_log_line(line_len))
+                }
             }
         }
     }
@@ -175,7 +182,7 @@ impl Transport {
     }
 
     /// Whether this host is isolated or has had no contact since its last address change.
-    pub fn is_alone(&self) -> bool {
+    pub fn has_no_peer_contact(&self) -> bool {
         self.membership.node().is_alone_since(self.address_changed_at)
     }
 

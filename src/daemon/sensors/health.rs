@@ -6,11 +6,11 @@ use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
 use crate::model::Timestamp;
 
 /// How long a failure is advertised before draining, so that every host knows which others are failing too.
-const DRAIN_DELAY_INTERVALS: u32 = 2;
+const DRAIN_DELAY_GOSSIP_INTERVALS: u32 = 2;
 const DRAIN_DELAY_MIN: Duration = Duration::from_secs(5);
 
 /// The value of `drained_by`.
-const DRAIN_AUTHOR: &str = "a check";
+const DRAINED_BY_TEXT: &str = "a check";
 
 /// When the failure and the resulting drain began.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,7 +21,7 @@ pub(crate) struct HealthState {
 
 impl HealthState {
     /// Adds a drain to `facts` if their check result calls for one and the cluster-wide limit, `may_drain`, allows it.
-    pub fn evaluate(
+    pub fn drain_if_check_failing(
         &mut self,
         now: Timestamp,
         interval: Duration,
@@ -35,15 +35,15 @@ impl HealthState {
             return;
         };
         let since = *self.failing_since.get_or_insert(now);
-        let delay_elapsed = now.since(since) >= (interval * DRAIN_DELAY_INTERVALS).max(DRAIN_DELAY_MIN);
+        let delay_elapsed = now.since(since) >= (interval * DRAIN_DELAY_GOSSIP_INTERVALS).max(DRAIN_DELAY_MIN);
         if self.drained_since.is_none() && delay_elapsed && may_drain() {
             self.drained_since = Some(now);
         }
         let Some(drained_since) = self.drained_since else { return };
         HealthCheckResult { level: HealthCheckLevel::Drained, ..result.clone() }.add_to_facts(facts);
         // The reason of a manual drain takes precedence.
-        if !facts.refuses_work {
-            Drain::new(DRAIN_AUTHOR, &result.reason, now.since(drained_since).as_secs(), facts.uptime_seconds)
+        if !facts.refuses_new_jobs {
+            Drain::new(DRAINED_BY_TEXT, &result.reason, now.since(drained_since).as_secs(), facts.uptime_seconds)
                 .add_to_facts(facts);
         }
     }
@@ -63,33 +63,45 @@ mod tests {
     fn failed_check_drains_host_after_delay_unless_already_drained() {
         let at = |seconds: u64| Timestamp::from_micros(1).after(Duration::from_secs(seconds));
         let (mut health, second) = (HealthState::default(), Duration::from_secs(1));
-        let evaluate = |health: &mut HealthState, seconds, mut facts: HostFacts, may_drain| {
-            health.evaluate(at(seconds), second, &mut facts, || may_drain);
-            (facts.refuses_work, HealthCheckResult::from_facts(&facts).map(|result| result.level))
+        let drain_if_check_failing = |health: &mut HealthState, seconds, mut facts: HostFacts, may_drain| {
+            health.drain_if_check_failing(at(seconds), second, &mut facts, || may_drain);
+            (facts.refuses_new_jobs, HealthCheckResult::from_facts(&facts).map(|result| result.level))
         };
-        assert_eq!(evaluate(&mut health, 0, failing_facts(), true), (false, Some(HealthCheckLevel::Failing)));
-        assert_eq!(evaluate(&mut health, 4, failing_facts(), true), (false, Some(HealthCheckLevel::Failing)));
         assert_eq!(
-            evaluate(&mut health, 5, failing_facts(), false),
+            drain_if_check_failing(&mut health, 0, failing_facts(), true),
+            (false, Some(HealthCheckLevel::Failing))
+        );
+        assert_eq!(
+            drain_if_check_failing(&mut health, 4, failing_facts(), true),
+            (false, Some(HealthCheckLevel::Failing))
+        );
+        assert_eq!(
+            drain_if_check_failing(&mut health, 5, failing_facts(), false),
             (false, Some(HealthCheckLevel::Failing)),
             "too many other hosts are drained"
         );
-        assert_eq!(evaluate(&mut health, 6, failing_facts(), true), (true, Some(HealthCheckLevel::Drained)));
         assert_eq!(
-            evaluate(&mut health, 7, failing_facts(), false),
+            drain_if_check_failing(&mut health, 6, failing_facts(), true),
+            (true, Some(HealthCheckLevel::Drained))
+        );
+        assert_eq!(
+            drain_if_check_failing(&mut health, 7, failing_facts(), false),
             (true, Some(HealthCheckLevel::Drained)),
             "an existing drain is kept"
         );
         let mut manually_drained = HostFacts::default();
         Drain::new("ada", "new disk", 0, None).add_to_facts(&mut manually_drained);
-        assert_eq!(evaluate(&mut health, 8, manually_drained, true), (true, None));
-        assert_eq!(evaluate(&mut health, 9, HostFacts::default(), true), (false, None));
-        assert_eq!(evaluate(&mut health, 10, failing_facts(), true), (false, Some(HealthCheckLevel::Failing)));
+        assert_eq!(drain_if_check_failing(&mut health, 8, manually_drained, true), (true, None));
+        assert_eq!(drain_if_check_failing(&mut health, 9, HostFacts::default(), true), (false, None));
+        assert_eq!(
+            drain_if_check_failing(&mut health, 10, failing_facts(), true),
+            (false, Some(HealthCheckLevel::Failing))
+        );
         let add_warning = |facts: &mut HostFacts| {
             HealthCheckResult::new(HealthCheckLevel::Warning, "disk", "91 % full").add_to_facts(facts)
         };
         let mut warned = HostFacts::default();
         add_warning(&mut warned);
-        assert_eq!(evaluate(&mut health, 99, warned, true), (false, Some(HealthCheckLevel::Warning)));
+        assert_eq!(drain_if_check_failing(&mut health, 99, warned, true), (false, Some(HealthCheckLevel::Warning)));
     }
 }

@@ -24,13 +24,13 @@ use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadConte
 const FIRST_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Time allowed for a replacement thread to read the remaining metrics.
-const THREAD_REPLACEMENT_TIMEOUT: Duration = Duration::from_millis(250);
+const REPLACEMENT_THREAD_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The most files that stay open between samples.
 const KEPT_OPEN_FILES_MAX: usize = 32;
 
 /// Under a lower limit on open files, none stay open.
-const FILE_LIMIT_MIN: u64 = 256;
+const FD_LIMIT_TO_KEEP_FILES_OPEN: u64 = 256;
 
 /// The core's handle to the sampling threads.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub(super) struct Sensors {
 struct SharedReadings {
     machine: LocalMachine,
     metrics: Vec<Metric>,
-    budget: OpenFileLimit,
+    open_file_limit: OpenFileLimit,
     stalls: StallTracker,
     /// Woken when a sample is complete.
     done_waker: Arc<Waker>,
@@ -62,23 +62,23 @@ struct SharedReadings {
 #[derive(Debug, Default)]
 struct SamplingState {
     /// One per metric.
-    slots: Vec<ProbeSlot>,
-    reading: Readings,
-    threads: usize,
+    slots: Vec<MetricReadProgress>,
+    metric_readings: Readings,
+    sampler_thread_count: usize,
     /// Whether the core is waiting for a sample.
     is_sample_awaited: bool,
 }
 
 /// The progress of one metric.
 #[derive(Debug)]
-struct ProbeSlot {
-    state: ProbeSlotState,
+struct MetricReadProgress {
+    state: MetricReadState,
     /// `None` while a thread is reading the metric.
     probe: Option<MetricProbe>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ProbeSlotState {
+enum MetricReadState {
     Idle,
     Requested,
     /// Being read since this time.
@@ -93,48 +93,48 @@ impl SharedReadings {
 
 impl SamplingState {
     /// Requests the metrics that are due or were last read under other mounts, unless they are being read.
-    fn request(&mut self, is_due: impl Fn(&MetricProbe) -> bool) {
+    fn request_due_metrics(&mut self, is_due: impl Fn(&MetricProbe) -> bool) {
         for slot in &mut self.slots {
             if slot
                 .probe
                 .as_ref()
-                .is_some_and(|probe| is_due(probe) || !probe.is_valid_for_mounts(self.reading.mounts()))
+                .is_some_and(|probe| is_due(probe) || !probe.is_valid_for_mounts(self.metric_readings.mounts()))
             {
-                slot.state = ProbeSlotState::Requested;
+                slot.state = MetricReadState::Requested;
             }
         }
     }
 
     /// Requests the mount table. It must be current before any path is opened, which could now lead to a FUSE server.
-    fn request_mounts(&mut self) {
-        self.request(|probe| *probe.metric() == Metric::Mounts);
+    fn request_mount_table_read(&mut self) {
+        self.request_due_metrics(|probe| *probe.metric() == Metric::Mounts);
     }
 
     /// Reads the requested metrics if none of them can hang. Returns whether it did.
     fn read_nonblocking_probes(&mut self, shared: &SharedReadings, now: Timestamp) -> bool {
-        let mounts = self.reading.mounts().clone();
-        let cannot_block = |slot: &ProbeSlot| {
+        let mounts = self.metric_readings.mounts().clone();
+        let cannot_block = |slot: &MetricReadProgress| {
             slot.probe.as_ref().is_some_and(|probe| probe.is_nonblocking() && probe.is_valid_for_mounts(&mounts))
         };
-        if !self.slots.iter().filter(|slot| slot.state == ProbeSlotState::Requested).all(cannot_block) {
+        if !self.slots.iter().filter(|slot| slot.state == MetricReadState::Requested).all(cannot_block) {
             return false;
         }
-        let cx = ReadContext { now, mounts: &mounts, budget: &shared.budget, may_block: false };
+        let cx = ReadContext { now, mounts: &mounts, open_file_limit: &shared.open_file_limit, may_block: false };
         for slot in &mut self.slots {
-            if let (ProbeSlotState::Requested, Some(probe)) = (slot.state, &mut slot.probe) {
-                self.reading.update(now, probe.read(&shared.machine, &cx));
-                slot.state = ProbeSlotState::Idle;
+            if let (MetricReadState::Requested, Some(probe)) = (slot.state, &mut slot.probe) {
+                self.metric_readings.update(now, probe.read(&shared.machine, &cx));
+                slot.state = MetricReadState::Idle;
             }
         }
         true
     }
 
     /// Whether every read has either finished or stalled.
-    fn is_complete(&self, now: Timestamp) -> bool {
+    fn all_reads_done_or_stalled(&self, now: Timestamp) -> bool {
         self.slots.iter().all(|slot| match slot.state {
-            ProbeSlotState::Idle => true,
-            ProbeSlotState::Requested => false,
-            ProbeSlotState::Running(since) => now.since(since) >= STALL_THRESHOLD,
+            MetricReadState::Idle => true,
+            MetricReadState::Requested => false,
+            MetricReadState::Running(since) => now.since(since) >= STALL_THRESHOLD,
         })
     }
 }
@@ -147,21 +147,26 @@ impl Sensors {
         stalls: StallTracker,
         done_waker: Arc<Waker>,
     ) -> std::io::Result<Self> {
-        let new_slot = |metric: &Metric| ProbeSlot {
-            state: ProbeSlotState::Requested,
+        let new_slot = |metric: &Metric| MetricReadProgress {
+            state: MetricReadState::Requested,
             probe: Some(MetricProbe::new(metric.clone(), &machine)),
         };
-        let state =
-            SamplingState { slots: metrics.iter().map(new_slot).collect(), threads: 1, ..SamplingState::default() };
+        let state = SamplingState {
+            slots: metrics.iter().map(new_slot).collect(),
+            sampler_thread_count: 1,
+            ..SamplingState::default()
+        };
         let (state, work_available) = (Mutex::new(state), Condvar::new());
-        let can_keep_files_open = getrlimit(Resource::RLIMIT_NOFILE).is_ok_and(|(soft, _)| soft >= FILE_LIMIT_MIN);
-        let budget = OpenFileLimit::new(if can_keep_files_open { KEPT_OPEN_FILES_MAX } else { 0 });
-        let shared = Arc::new(SharedReadings { machine, metrics, budget, stalls, done_waker, state, work_available });
+        let can_keep_files_open =
+            getrlimit(Resource::RLIMIT_NOFILE).is_ok_and(|(soft, _)| soft >= FD_LIMIT_TO_KEEP_FILES_OPEN);
+        let open_file_limit = OpenFileLimit::new(if can_keep_files_open { KEPT_OPEN_FILES_MAX } else { 0 });
+        let shared =
+            Arc::new(SharedReadings { machine, metrics, open_file_limit, stalls, done_waker, state, work_available });
         let now = clock::now();
         let mut sensors =
             Self { shared, pending_request: None, initial_sample: None, started_at: now, previous_request: now };
         sensors.request_sample();
-        spawn(&sensors.shared)?;
+        spawn_sampler_thread(&sensors.shared)?;
         while sensors.initial_sample.is_none() {
             thread::sleep(FIRST_SAMPLE_POLL_INTERVAL);
             sensors.initial_sample = sensors.take_sample(clock::now());
@@ -179,15 +184,15 @@ impl Sensors {
         let (mut state, now) = (self.shared.lock_state(), clock::now());
         let previous_request = std::mem::replace(&mut self.previous_request, now);
         let [previous_elapsed, elapsed] = [previous_request, now].map(|time| time.since(self.started_at).as_secs());
-        state.request(|probe| match probe.period().as_secs() {
+        state.request_due_metrics(|probe| match probe.period().as_secs() {
             0 => true,
             period => previous_elapsed / period != elapsed / period,
         });
-        if state.read_nonblocking_probes(&self.shared, now) && state.is_complete(now) {
+        if state.read_nonblocking_probes(&self.shared, now) && state.all_reads_done_or_stalled(now) {
             self.pending_request = Some((now, false));
             return;
         }
-        state.request_mounts();
+        state.request_mount_table_read();
         state.is_sample_awaited = true;
         drop(state);
         self.pending_request = Some((now.after(STALL_THRESHOLD), false));
@@ -203,30 +208,30 @@ impl Sensors {
     pub fn take_sample(&mut self, now: Timestamp) -> Option<HostFacts> {
         let (deadline, has_replacement) = self.pending_request?;
         let mut state = self.shared.lock_state();
-        if !state.is_complete(now) && deadline > now {
+        if !state.all_reads_done_or_stalled(now) && deadline > now {
             return None;
         }
-        if !state.is_complete(now) && !has_replacement {
-            self.pending_request = Some((now.after(THREAD_REPLACEMENT_TIMEOUT), true));
-            state.request_mounts();
+        if !state.all_reads_done_or_stalled(now) && !has_replacement {
+            self.pending_request = Some((now.after(REPLACEMENT_THREAD_TIMEOUT), true));
+            state.request_mount_table_read();
             // At most one thread per stalled metric, plus one for the rest.
-            if state.threads <= self.shared.metrics.len() && spawn(&self.shared).is_ok() {
-                state.threads += 1;
+            if state.sampler_thread_count <= self.shared.metrics.len() && spawn_sampler_thread(&self.shared).is_ok() {
+                state.sampler_thread_count += 1;
             }
             return None;
         }
         self.pending_request = None;
-        let mut reading = Cow::Borrowed(&state.reading);
+        let mut metric_readings = Cow::Borrowed(&state.metric_readings);
         for (slot, metric) in state.slots.iter().zip(&self.shared.metrics) {
-            if matches!(slot.state, ProbeSlotState::Running(since) if now.since(since) >= STALL_THRESHOLD) {
-                reading.to_mut().mark_unknown(metric);
+            if matches!(slot.state, MetricReadState::Running(since) if now.since(since) >= STALL_THRESHOLD) {
+                metric_readings.to_mut().mark_unknown(metric);
             }
         }
-        Some(reading.to_facts(now))
+        Some(metric_readings.to_facts(now))
     }
 }
 
-fn spawn(shared: &Arc<SharedReadings>) -> std::io::Result<()> {
+fn spawn_sampler_thread(shared: &Arc<SharedReadings>) -> std::io::Result<()> {
     let shared = Arc::clone(shared);
     thread::Builder::new().name("sensors".to_owned()).spawn(move || sampler_loop(&shared)).map(drop)
 }
@@ -237,17 +242,17 @@ fn sampler_loop(shared: &SharedReadings) {
     let descriptions: Vec<Arc<str>> = shared.metrics.iter().map(describe).collect();
     let mut state = shared.lock_state();
     loop {
-        let Some(index) = state.slots.iter().position(|slot| slot.state == ProbeSlotState::Requested) else {
+        let Some(index) = state.slots.iter().position(|slot| slot.state == MetricReadState::Requested) else {
             state = shared.work_available.wait(state).expect("a panic ends the process");
             continue;
         };
         let start = clock::now();
-        state.slots[index].state = ProbeSlotState::Running(start);
+        state.slots[index].state = MetricReadState::Running(start);
         let mut probe = state.slots[index].probe.take().expect("a requested metric is not being read");
-        let mounts = state.reading.mounts().clone();
+        let mounts = state.metric_readings.mounts().clone();
         drop(state);
-        let stall_guard = shared.stalls.begin(&descriptions[index]);
-        let cx = ReadContext { now: start, mounts: &mounts, budget: &shared.budget, may_block: true };
+        let stall_guard = shared.stalls.track_call(&descriptions[index]);
+        let cx = ReadContext { now: start, mounts: &mounts, open_file_limit: &shared.open_file_limit, may_block: true };
         let value = probe.read(&shared.machine, &cx);
         drop(stall_guard);
         let now = clock::now();
@@ -256,19 +261,19 @@ fn sampler_loop(shared: &SharedReadings) {
             warn!("{} took {:.1} s", descriptions[index], now.since(start).as_secs_f64());
         }
         state = shared.lock_state();
-        state.reading.update(now, value);
-        state.slots[index] = ProbeSlot { state: ProbeSlotState::Idle, probe: Some(probe) };
-        if !stalled && *state.reading.mounts() != mounts {
-            state.request(|_| false);
+        state.metric_readings.update(now, value);
+        state.slots[index] = MetricReadProgress { state: MetricReadState::Idle, probe: Some(probe) };
+        if !stalled && *state.metric_readings.mounts() != mounts {
+            state.request_due_metrics(|_| false);
         }
-        if state.is_complete(now) && std::mem::take(&mut state.is_sample_awaited) {
+        if state.all_reads_done_or_stalled(now) && std::mem::take(&mut state.is_sample_awaited) {
             // The core takes the lock as soon as it wakes.
             drop(state);
             shared.done_waker.wake();
             state = shared.lock_state();
         }
-        if stalled && state.threads > 1 {
-            state.threads -= 1;
+        if stalled && state.sampler_thread_count > 1 {
+            state.sampler_thread_count -= 1;
             return;
         }
     }

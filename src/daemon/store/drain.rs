@@ -68,15 +68,17 @@ fn load(path: &Path) -> io::Result<Option<DrainRecord>> {
 pub(crate) fn write(path: &Path, drained: Option<&DrainRecord>) -> io::Result<()> {
     let text = drained.map(|drained| serde_json::to_string(drained).expect("strings and numbers serialise"));
     let (target, (sender, result_receiver)) = (path.to_owned(), channel::unbounded());
-    thread::Builder::new().name("drain".to_owned()).spawn(move || drop(sender.send(replace(&target, text))))?;
+    thread::Builder::new()
+        .name("drain".to_owned())
+        .spawn(move || drop(sender.send(replace_or_remove_file(&target, text))))?;
     let result = result_receiver.recv_timeout(WRITE_TIMEOUT).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     result.inspect_err(|error| warn!("cannot save the drain state to {}: {error}", path.display()))
 }
 
-fn replace(path: &Path, text: Option<String>) -> io::Result<()> {
+fn replace_or_remove_file(path: &Path, text: Option<String>) -> io::Result<()> {
     // An unreadable file stays in place until now, so that it keeps the host drained across restarts.
     if load(path).is_err() {
-        super::quarantine(path)?;
+        super::rename_unreadable_file(path)?;
     }
     match text {
         Some(text) => atomic_file::create_parent_dirs(path).and_then(|()| atomic_file::replace(path, text)),

@@ -41,7 +41,7 @@ pub(crate) struct HistoryStore {
     path: Option<PathBuf>,
     last_saved: Timestamp,
     /// Incoming backfill messages.
-    backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
+    peer_history_receiver: Receiver<(NodeId, BackfillMessage)>,
     samples: Receiver<HistorySample>,
 }
 
@@ -52,50 +52,50 @@ impl HistoryStore {
         path: PathBuf,
         hours: u8,
         include_users: bool,
-        backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
+        peer_history_receiver: Receiver<(NodeId, BackfillMessage)>,
         samples: Receiver<HistorySample>,
     ) -> Self {
         let new_history = || History::new(now, hours, include_users);
-        let (history, may_save) = match restore(now, &path, new_history()) {
+        let (history, may_save) = match restore_history(now, &path, new_history()) {
             Ok(history) => (history, true),
             Err(error) => {
                 warn!("cannot restore history from {}: {error}", path.display());
-                let moved = super::quarantine(&path)
+                let moved = super::rename_unreadable_file(&path)
                     .inspect_err(|error| warn!("history will not be saved: cannot move {}: {error}", path.display()));
                 (new_history(), moved.is_ok())
             }
         };
-        Self { history, path: may_save.then_some(path), last_saved: now, backfill_receiver, samples }
+        Self { history, path: may_save.then_some(path), last_saved: now, peer_history_receiver, samples }
     }
 
-    pub fn next_due(&self) -> Timestamp {
+    pub fn next_due_time(&self) -> Timestamp {
         self.history.next_sample_time()
     }
 
     /// Records the core's sample, if there is a new one. Returns the backfill messages to send.
-    pub fn record(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
+    pub fn record_pending_sample(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
         let Ok(HistorySample { taken_at, local_id, rows }) = self.samples.try_recv() else { return Vec::new() };
-        self.history.record(taken_at, rows.iter().map(|row| facts::host_view_from_row(row, taken_at)));
+        self.history.record_host_samples(taken_at, rows.iter().map(|row| facts::host_view_from_row(row, taken_at)));
         if now.since(self.last_saved) >= SAVE_INTERVAL {
             self.last_saved = now;
-            drop(self.spawn_save());
+            drop(self.save_in_background());
         }
-        let fresh = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
-        self.exchange_backfill(now, local_id, || fresh.filter(|id| *id != local_id).collect())
+        let fresh_host_ids = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
+        self.handle_peer_history_messages(now, local_id, || fresh_host_ids.filter(|id| *id != local_id).collect())
     }
 
     /// Processes backfill messages and returns those to send. `live_peers` lists the live peers.
-    fn exchange_backfill(
+    fn handle_peer_history_messages(
         &mut self,
         now: Timestamp,
         local_id: NodeId,
         live_peers: impl FnOnce() -> Vec<NodeId>,
     ) -> Vec<(NodeId, BackfillMessage)> {
         let (mut outgoing, mut reply_count) = (Vec::new(), 0);
-        while let Ok((peer, message)) = self.backfill_receiver.try_recv() {
+        while let Ok((peer, message)) = self.peer_history_receiver.try_recv() {
             outgoing.extend(
                 self.history
-                    .handle_backfill(now, peer, &message, &mut reply_count)
+                    .handle_backfill_message(now, peer, &message, &mut reply_count)
                     .into_iter()
                     .map(|piece| (peer, piece)),
             );
@@ -110,13 +110,13 @@ impl HistoryStore {
 
     /// Saves the history at shutdown.
     pub fn shutdown(&self) {
-        if self.spawn_save().recv_timeout(FINAL_SAVE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+        if self.save_in_background().recv_timeout(FINAL_SAVE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             warn!("saving history timed out; up to an hour of it may be lost");
         }
     }
 
     /// Saves in a separate thread, because the disk may hang.
-    fn spawn_save(&self) -> Receiver<()> {
+    fn save_in_background(&self) -> Receiver<()> {
         let (sender, done) = channel::unbounded();
         let Some(path) = self.path.clone() else { return done };
         let (wall_seconds, encoded_history) = (clock::wall_seconds(), self.history.save());
@@ -147,7 +147,7 @@ fn load(path: &Path) -> io::Result<Option<HistoryFile>> {
     file.transpose().map_err(|_| io::Error::other(RestoreError::Damaged))
 }
 
-fn restore(now: Timestamp, path: &Path, empty: History) -> io::Result<History> {
+fn restore_history(now: Timestamp, path: &Path, empty: History) -> io::Result<History> {
     let Some(file) = load(path)? else { return Ok(empty) };
     let now_seconds = clock::wall_seconds();
     if now_seconds < file.wall_seconds {

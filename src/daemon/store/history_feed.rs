@@ -21,22 +21,23 @@ pub(crate) struct HistorySample {
 
 /// The core's end of the channel.
 #[derive(Debug)]
-pub(crate) struct HistoryFeed {
+pub(crate) struct HistorySampleSender {
     /// The start of the next step.
-    pub due: Timestamp,
+    pub next_sample_time: Timestamp,
     pub samples: WakingSender<HistorySample>,
 }
 
-impl HistoryFeed {
+impl HistorySampleSender {
     /// When the core must wake for the next sample.
     pub fn deadline(&self) -> Timestamp {
-        self.due.after(SAMPLE_DELAY_TOLERANCE)
+        self.next_sample_time.after(SAMPLE_DELAY_TOLERANCE)
     }
 
     /// Never blocks. If the client thread has stalled, the history gets a gap.
     pub fn send(&mut self, sample: HistorySample) {
-        let missed_steps = sample.taken_at.since(self.due).as_secs() / STEP_DURATION.as_secs();
-        self.due = self.due.after(Duration::from_secs((missed_steps + 1) * STEP_DURATION.as_secs()));
+        let missed_steps = sample.taken_at.since(self.next_sample_time).as_secs() / STEP_DURATION.as_secs();
+        self.next_sample_time =
+            self.next_sample_time.after(Duration::from_secs((missed_steps + 1) * STEP_DURATION.as_secs()));
         if self.samples.sender.try_send(sample).is_ok() {
             self.samples.waker.wake();
         }

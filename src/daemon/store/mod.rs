@@ -29,7 +29,7 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Renames an unusable file to `NAME.unreadable.N`, with the first free N.
-fn quarantine(path: &Path) -> io::Result<()> {
+fn rename_unreadable_file(path: &Path) -> io::Result<()> {
     let mut names = (1..u32::MAX).map(|number| {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".unreadable.{number}"));

@@ -11,7 +11,7 @@ use super::history;
 use crate::os::fs::atomic_file;
 
 /// If `dir` has no state for `client_port`, moves it there from the directory of this host's previous name.
-pub(crate) fn adopt_previous_state(dir: &Path, client_port: u16) {
+pub(crate) fn move_state_from_old_host_name(dir: &Path, client_port: u16) {
     let (history, drain) = (format!("{client_port}.history"), format!("{client_port}.drained"));
     let has_state = |dir: &Path| dir.join(&history).exists() || dir.join(&drain).exists();
     if has_state(dir) {
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_files_are_adopted_only_from_the_same_host() {
+    fn state_files_are_moved_only_from_old_name_of_same_host() {
         for (old, new, should_move) in
             [("n1", "n1.a.edu", true), ("n1.a.edu", "n1", true), ("n1.a.edu", "n1.b.edu", false), ("n1", "n10", false)]
         {
@@ -58,7 +58,7 @@ mod tests {
             fs::create_dir(&old).unwrap();
             let files = ["9.history", "9.drained"];
             files.iter().for_each(|file| fs::write(old.join(file), "x").unwrap());
-            adopt_previous_state(&new, 9);
+            move_state_from_old_host_name(&new, 9);
             for file in files {
                 assert_eq!((new.join(file).exists(), old.join(file).exists()), (should_move, !should_move), "{new:?}");
             }

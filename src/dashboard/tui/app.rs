@@ -10,7 +10,7 @@ use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, raise};
 use ratatui::crossterm::event::{Event, KeyEventKind, poll, read};
 
-use super::screen::{Action, Screen};
+use super::screen::{EventLoopAction, Screen};
 use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
 use crate::cli::exit::Failure;
@@ -31,7 +31,7 @@ type PollResult = Result<(HostTable, LoadTrendByHost), Failure>;
 /// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
     let (updates, refresh) = start_polling(query.clone(), interval.max(REDRAW_INTERVAL))?;
-    let mut app = App { screen, query, client, terminal: RawTerminal::open()?, history: String::new() };
+    let mut app = App { screen, query, client, terminal: RawTerminal::open()?, host_history_text: String::new() };
     loop {
         updates.try_iter().for_each(|update| app.update(update));
         app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
@@ -42,22 +42,22 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             Event::Key(key) if key.kind != KeyEventKind::Release => app.screen.handle_key(key),
             Event::Mouse(mouse) => {
                 app.screen.handle_mouse(mouse);
-                Action::None
+                EventLoopAction::None
             }
-            _ => Action::None,
+            _ => EventLoopAction::None,
         };
         match action {
-            Action::None => continue,
-            Action::Quit => return Ok(()),
-            Action::Refresh => {}
-            Action::Suspend => app.terminal.suspend(|| raise(Signal::SIGTSTP))??,
-            Action::Details(name) => app.load_details(name),
-            Action::Login(name) => app.run_subcommand("ssh", &[format!("--host={name}")])?,
-            Action::Drain(names, reason) => {
+            EventLoopAction::None => continue,
+            EventLoopAction::Quit => return Ok(()),
+            EventLoopAction::Refresh => {}
+            EventLoopAction::Suspend => app.terminal.run_with_terminal_restored(|| raise(Signal::SIGTSTP))??,
+            EventLoopAction::Details(name) => app.load_host_details(name),
+            EventLoopAction::Login(name) => app.run_subcommand("ssh", &[format!("--host={name}")])?,
+            EventLoopAction::Drain(names, reason) => {
                 app.run_subcommand("drain", &[names, vec![format!("--reason={reason}")]].concat())?
             }
-            Action::Undrain(names) => app.run_subcommand("undrain", &names)?,
-            Action::Write(file, names) => {
+            EventLoopAction::Undrain(names) => app.run_subcommand("undrain", &names)?,
+            EventLoopAction::Write(file, names) => {
                 app.screen.status_message = match atomic_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
                     Ok(()) => format!("wrote {} to {file}", super::table::format_host_count(names.len())),
                     Err(error) => format!("cannot write {file}: {error}"),
@@ -74,7 +74,7 @@ fn start_polling(query: HostQuery, interval: Duration) -> io::Result<(Receiver<P
     let (refresh, requests) = channel::bounded(1);
     let mut trends = TrendCache::new();
     let mut fetch = move || -> PollResult {
-        let mut table = query.fetch()?.table;
+        let mut table = query.fetch_host_table()?.table;
         down_hosts::append_expired_hosts(&query, &mut table);
         Ok((table, trends.fetch(&query).unwrap_or_default()))
     };
@@ -92,7 +92,7 @@ struct App<'a> {
     client: &'a ClientArgs,
     terminal: RawTerminal,
     /// The history section of the open details.
-    history: String,
+    host_history_text: String,
 }
 
 impl App<'_> {
@@ -100,20 +100,20 @@ impl App<'_> {
         self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.message));
         if let Ok((table, trends)) = update {
             self.screen.listing.update(clock::now(), table, trends);
-            self.render_details();
+            self.render_host_details();
         }
     }
 
-    fn load_details(&mut self, name: HostName) {
+    fn load_host_details(&mut self, name: HostName) {
         let charts = match self.query.fetch_history(&HistoryQuery::Host(name)) {
             Ok(reply) => reply.hosts.first().map(|host| history::sparklines(&host.day, self.screen.theme.ascii)),
             Err(failure) => Some(format!("  unavailable: {}", failure.message)),
         };
-        self.history = charts.map(|charts| format!("History (up to 24 h)\n{charts}")).unwrap_or_default();
-        self.render_details();
+        self.host_history_text = charts.map(|charts| format!("History (up to 24 h)\n{charts}")).unwrap_or_default();
+        self.render_host_details();
     }
 
-    fn render_details(&mut self) {
+    fn render_host_details(&mut self) {
         let Some(name) = self.screen.host_shown_in_details() else { return };
         let table = &self.screen.listing.table;
         let ranking = self.query.rank(table);
@@ -121,7 +121,7 @@ impl App<'_> {
             host_details::host(host, &ranking, self.query.policy(), time::format_local, ColourStyle::Plain) + "\n"
         };
         let text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
-        self.screen.set_details(text + &self.history);
+        self.screen.set_details(text + &self.host_history_text);
     }
 
     /// Runs another peermon command on the terminal.
@@ -130,7 +130,7 @@ impl App<'_> {
         command.arg0("peermon").arg(name).args(arguments);
         command.args(self.client.port.map(|port| format!("--port={port}")));
         command.args(self.client.socket.as_ref().map(|socket| format!("--socket={socket}")));
-        self.screen.status_message = self.terminal.suspend(|| match command.status() {
+        self.screen.status_message = self.terminal.run_with_terminal_restored(|| match command.status() {
             Ok(status) if status.success() => String::new(),
             Ok(status) => {
                 // Keep the error on screen until the user has read it.

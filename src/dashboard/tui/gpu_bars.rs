@@ -10,7 +10,7 @@ use crate::cli::render::gpus::GpuRow;
 pub(super) struct GpuBars<'a> {
     heading: &'a str,
     /// The offsets at which the memory and utilisation columns end. Each bar follows its column.
-    offsets: [usize; 2],
+    column_end_offsets: [usize; 2],
     /// The width of each bar, if bars fit.
     width: Option<usize>,
 }
@@ -22,14 +22,15 @@ impl<'a> GpuBars<'a> {
         let table_width = lengths.fold(heading.len(), usize::max);
         let fits = |width: &usize| table_width + 2 * (width + 1) <= available_width;
         // Both columns are aligned to the right.
-        let offsets = ["MEMORY", "UTIL"].map(|title| heading.find(title).map_or(0, |start| start + title.len()));
-        Self { heading, offsets, width: [BAR_WIDTH, NARROW_BAR_WIDTH].into_iter().find(fits) }
+        let column_end_offsets =
+            ["MEMORY", "UTIL"].map(|title| heading.find(title).map_or(0, |start| start + title.len()));
+        Self { heading, column_end_offsets, width: [BAR_WIDTH, NARROW_BAR_WIDTH].into_iter().find(fits) }
     }
 
     pub fn heading(&self) -> String {
         // The values are wider than either heading, so the longer one takes up padding.
         let heading = self.heading.replace("    MEMORY", "  MEM USED");
-        self.insert(&heading, |_, width| Span::raw(" ".repeat(width))).to_string()
+        self.insert_bars(&heading, |_, width| Span::raw(" ".repeat(width))).to_string()
     }
 
     /// `text` is the line of `gpu` in the table.
@@ -39,15 +40,15 @@ impl<'a> GpuBars<'a> {
             memory.map(|(used, total)| used as f64 / total.max(1) as f64),
             gpu.utilization_percent.map(|percent| f64::from(percent) / 100.0),
         ];
-        self.insert(text, |column, width| match fractions[column] {
+        self.insert_bars(text, |column, width| match fractions[column] {
             Some(fraction) => Span::styled(theme.bar(fraction, width), usage_style(fraction, theme)),
             None => Span::raw(" ".repeat(width)),
         })
     }
 
     /// Inserts `bar(column, width)` after each of the two columns.
-    fn insert<'b>(&self, text: &'b str, bar: impl Fn(usize, usize) -> Span<'b>) -> Line<'b> {
-        let [first, second] = self.offsets;
+    fn insert_bars<'b>(&self, text: &'b str, bar: impl Fn(usize, usize) -> Span<'b>) -> Line<'b> {
+        let [first, second] = self.column_end_offsets;
         match (self.width, text.get(..first), text.get(first..second), text.get(second..)) {
             (Some(width), Some(start), Some(middle), Some(end)) => Line::from(vec![
                 start.into(),

@@ -78,7 +78,7 @@ pub(crate) struct Listing {
     /// The selected row.
     pub cursor: usize,
     /// Its host and the offset among that host's rows, which the cursor follows when rows move.
-    selection_anchor: Option<(NodeId, usize)>,
+    selected_host_and_row_offset: Option<(NodeId, usize)>,
     pub tagged_hosts: BTreeSet<NodeId>,
 }
 
@@ -101,11 +101,11 @@ impl Listing {
             rows: Vec::new(),
             gpu_heading: String::new(),
             cursor: 0,
-            selection_anchor: None,
+            selected_host_and_row_offset: None,
             tagged_hosts: BTreeSet::new(),
         };
         listing.sort_indices_by_name();
-        listing.rebuild();
+        listing.refresh_rows_and_cursor();
         listing
     }
 
@@ -113,24 +113,24 @@ impl Listing {
     pub fn update(&mut self, now: Timestamp, table: HostTable, trends: LoadTrendByHost) {
         (self.table, self.trends, self.fetched_at) = (table, trends, now);
         self.sort_indices_by_name();
-        self.rebuild();
+        self.refresh_rows_and_cursor();
     }
 
     /// Sorts by `sort`, or reverses the order if that is the current key.
     pub fn sort_by(&mut self, sort: SortKey) {
         self.is_reversed = self.sort == sort && !self.is_reversed;
-        (self.sort, self.selection_anchor) = (sort, None);
-        self.rebuild();
+        (self.sort, self.selected_host_and_row_offset) = (sort, None);
+        self.refresh_rows_and_cursor();
     }
 
     pub fn set_search(&mut self, text: String) {
         self.search = text;
-        self.rebuild();
+        self.refresh_rows_and_cursor();
     }
 
     pub fn toggle_view(&mut self) {
         self.view = if self.view == View::Hosts { View::Gpus } else { View::Hosts };
-        self.rebuild();
+        self.refresh_rows_and_cursor();
     }
 
     /// The label keys of all hosts.
@@ -145,16 +145,16 @@ impl Listing {
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(format!("no host has the label '{}' (known labels: {known})", label.escape_debug()));
         };
-        (self.group, self.selection_anchor) = (Some((*key).to_owned()), None);
-        self.rebuild();
+        (self.group, self.selected_host_and_row_offset) = (Some((*key).to_owned()), None);
+        self.refresh_rows_and_cursor();
         Ok(())
     }
 
     /// Groups by the next label, or by none after the last.
-    pub fn next_group(&mut self) {
+    pub fn group_by_next_label(&mut self) {
         let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
-        (self.group, self.selection_anchor) = (next, None);
-        self.rebuild();
+        (self.group, self.selected_host_and_row_offset) = (next, None);
+        self.refresh_rows_and_cursor();
     }
 
     /// The host in `row`, unless that is a group heading.
@@ -173,7 +173,7 @@ impl Listing {
             Some(Row::Group { .. }) => row + 1,
             _ => row,
         };
-        self.selection_anchor = self
+        self.selected_host_and_row_offset = self
             .selected()
             .map(|host| (host.id, self.row_indices_of_host(host.id).take_while(|row| *row < self.cursor).count()));
     }
@@ -183,7 +183,7 @@ impl Listing {
     }
 
     /// The names of the tagged hosts, or of the selected host if none is tagged.
-    pub fn target_host_names(&self) -> Vec<String> {
+    pub fn tagged_or_selected_host_names(&self) -> Vec<String> {
         let tagged_hosts = self.table.hosts.iter().filter(|host| self.tagged_hosts.contains(&host.id));
         tagged_hosts
             .chain(self.selected().filter(|_| self.tagged_hosts.is_empty()))
@@ -212,21 +212,25 @@ impl Listing {
         });
     }
 
-    fn rebuild(&mut self) {
+    fn refresh_rows_and_cursor(&mut self) {
         self.filter_and_sort();
         self.build_rows();
-        let row = self.selection_anchor.and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
+        let row = self
+            .selected_host_and_row_offset
+            .and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
         self.select(row.unwrap_or(0));
     }
 
     fn filter_and_sort(&mut self) {
         let hosts = &self.table.hosts;
         let text = self.search.trim().to_lowercase();
-        let has_named_gpu = |host: &HostView| {
-            self.view == View::Gpus && !text.is_empty() && gpus::rows(host).iter().any(|gpu| is_named(gpu, &text))
+        let has_matching_gpu = |host: &HostView| {
+            self.view == View::Gpus
+                && !text.is_empty()
+                && gpus::rows(host).iter().any(|gpu| matches_gpu_state_or_user(gpu, &text))
         };
         // As an expression, `free` would mean the hosts that have free disk space.
-        let search_matches = if hosts.iter().any(has_named_gpu) {
+        let search_matches = if hosts.iter().any(has_matching_gpu) {
             Ok(search::match_text(&text, hosts))
         } else {
             search::match_hosts(&self.search, &self.table, true)
@@ -234,7 +238,7 @@ impl Listing {
         self.search_error = search_matches.as_ref().err().cloned();
         let search_matches = search_matches.unwrap_or_else(|_| vec![true; hosts.len()]);
         let is_match = |index: &usize| {
-            (search_matches[*index] || has_named_gpu(&hosts[*index]))
+            (search_matches[*index] || has_matching_gpu(&hosts[*index]))
                 && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
         };
         self.matching_indices = self.indices_by_name.iter().copied().filter(is_match).collect();
@@ -243,7 +247,8 @@ impl Listing {
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
         self.matching_indices.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
         if self.sort == SortKey::Best {
-            let ranking = rank(hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
+            let ranking =
+                rank(hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 0);
             let ranks: BTreeMap<NodeId, usize> =
                 ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
             self.matching_indices
@@ -259,7 +264,7 @@ impl Listing {
         let text = self.search.trim().to_lowercase();
         let gpu_rows = |index: &usize| {
             let mut rows = if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
-            rows.retain(|gpu| self.search_matches[*index] || is_named(gpu, &text));
+            rows.retain(|gpu| self.search_matches[*index] || matches_gpu_state_or_user(gpu, &text));
             rows
         };
         let group_value = |index: &usize| {
@@ -276,7 +281,7 @@ impl Listing {
             (a, b) => a.is_none().cmp(&b.is_none()),
         });
         // One table for all groups keeps the columns aligned.
-        let gpu_table = gpus::table(&listed.iter().flat_map(gpu_rows).collect::<Vec<_>>(), ColourStyle::Plain);
+        let gpu_table = gpus::format_table(&listed.iter().flat_map(gpu_rows).collect::<Vec<_>>(), ColourStyle::Plain);
         let mut lines = gpu_table.lines().map(str::to_owned);
         self.gpu_heading = lines.next().unwrap_or_default();
         self.rows.clear();
@@ -300,7 +305,7 @@ impl Listing {
 }
 
 /// Whether lower-case `text` is the state of `gpu` or part of the name of one of its users.
-fn is_named(gpu: &GpuRow, text: &str) -> bool {
+fn matches_gpu_state_or_user(gpu: &GpuRow, text: &str) -> bool {
     gpu.state.as_str() == text || gpu.user_names.iter().any(|name| name.to_lowercase().contains(text))
 }
 

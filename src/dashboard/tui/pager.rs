@@ -54,7 +54,7 @@ pub(super) fn scroll_delta(key: KeyCode, page_height: usize) -> Option<isize> {
 pub(super) fn wrap(text: &str, width: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     for mut rest in text.lines() {
-        while let Some(end) = overflow_offset(rest, width) {
+        while let Some(end) = line_break_offset(rest, width) {
             let end = rest[..end].rfind(' ').map_or(end, |space| space + 1);
             lines.push(&rest[..end]);
             rest = &rest[end..];
@@ -65,7 +65,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<&str> {
 }
 
 /// The offset of the first character that does not fit. At least one character always fits.
-fn overflow_offset(line: &str, width: usize) -> Option<usize> {
-    let is_outside = |&(offset, char): &(usize, char)| Span::raw(&line[..offset + char.len_utf8()]).width() > width;
-    line.char_indices().skip(1).find(is_outside).map(|(offset, _)| offset)
+fn line_break_offset(line: &str, width: usize) -> Option<usize> {
+    let exceeds_width = |&(offset, char): &(usize, char)| Span::raw(&line[..offset + char.len_utf8()]).width() > width;
+    line.char_indices().skip(1).find(exceeds_width).map(|(offset, _)| offset)
 }

@@ -1,4 +1,4 @@
-//! Turns keys and clicks into [`Action`]s, and draws the frame around the table.
+//! Turns keys and clicks into [`EventLoopAction`]s, and draws the frame around the table.
 
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
@@ -13,7 +13,7 @@ use crate::model::{HostName, Timestamp};
 use crate::scheduler::placement::Filter;
 
 /// At most one in this many hosts can be drained at once, which limits the damage of a mistake.
-const DRAINED_HOSTS_MAX: usize = 5;
+const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
 
 /// The totals and the column headings.
 const HEADER_LINES: u16 = 2;
@@ -44,7 +44,7 @@ const LEGEND: &str = "\nBars show what is in use. @ under USERS means that the c
 
 /// A request to the event loop.
 #[derive(Debug)]
-pub(super) enum Action {
+pub(super) enum EventLoopAction {
     None,
     Quit,
     Suspend,
@@ -60,7 +60,7 @@ pub(super) enum Action {
 
 /// What receives the keys. Prompts hold their hosts, because a refresh can move the selection.
 #[derive(Debug, Default)]
-enum Mode {
+enum InputMode {
     #[default]
     Table,
     Filter,
@@ -81,7 +81,7 @@ pub(crate) struct Screen {
     /// The result of the last action.
     pub status_message: String,
     is_readonly: bool,
-    mode: Mode,
+    mode: InputMode,
     /// The first visible row.
     first_row: usize,
     /// Where the rows were last drawn.
@@ -96,7 +96,7 @@ impl Screen {
             error: None,
             status_message: String::new(),
             is_readonly,
-            mode: Mode::Table,
+            mode: InputMode::Table,
             first_row: 0,
             area: Rect::ZERO,
         }
@@ -104,61 +104,65 @@ impl Screen {
 
     /// The host whose details are open.
     pub fn host_shown_in_details(&self) -> Option<&HostName> {
-        if let Mode::Pager(_, name) = &self.mode { name.as_ref() } else { None }
+        if let InputMode::Pager(_, name) = &self.mode { name.as_ref() } else { None }
     }
 
     /// Replaces the text of the details, keeping the scroll position.
     pub fn set_details(&mut self, text: String) {
-        if let Mode::Pager(pager, _) = &mut self.mode {
+        if let InputMode::Pager(pager, _) = &mut self.mode {
             pager.text = text;
         }
     }
 
-    pub(super) fn handle_key(&mut self, key: KeyEvent) -> Action {
+    pub(super) fn handle_key(&mut self, key: KeyEvent) -> EventLoopAction {
         self.status_message.clear();
         let code = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
-            (KeyCode::Char('c'), true) => return Action::Quit,
-            (KeyCode::Char('z'), true) => return Action::Suspend,
+            (KeyCode::Char('c'), true) => return EventLoopAction::Quit,
+            (KeyCode::Char('z'), true) => return EventLoopAction::Suspend,
             (KeyCode::Char('h'), true) => KeyCode::Backspace,
-            (KeyCode::Char(_), true) => return Action::None,
+            (KeyCode::Char(_), true) => return EventLoopAction::None,
             (code, _) => code,
         };
         match (std::mem::take(&mut self.mode), code) {
-            (Mode::Table, _) => return self.handle_table_key(code),
-            (Mode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
-            (Mode::Write(names, file), KeyCode::Enter) if !file.is_empty() => return Action::Write(file, names),
-            (Mode::Drain(names, reason), KeyCode::Enter) if !reason.trim().is_empty() => {
-                return Action::Drain(names, reason);
+            (InputMode::Table, _) => return self.handle_table_key(code),
+            (InputMode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
+            (InputMode::Write(names, file), KeyCode::Enter) if !file.is_empty() => {
+                return EventLoopAction::Write(file, names);
             }
-            (Mode::Undrain(names), KeyCode::Char('y' | 'Y')) => return Action::Undrain(names),
+            (InputMode::Drain(names, reason), KeyCode::Enter) if !reason.trim().is_empty() => {
+                return EventLoopAction::Drain(names, reason);
+            }
+            (InputMode::Undrain(names), KeyCode::Char('y' | 'Y')) => return EventLoopAction::Undrain(names),
             (_, KeyCode::Esc)
-            | (Mode::Undrain(_), _)
-            | (Mode::Filter, KeyCode::Enter)
-            | (Mode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
-            (Mode::Filter, _) => {
+            | (InputMode::Undrain(_), _)
+            | (InputMode::Filter, KeyCode::Enter)
+            | (InputMode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
+            (InputMode::Filter, _) => {
                 self.listing.set_search(edit_text_with_key(self.listing.search.clone(), code));
-                self.mode = Mode::Filter;
+                self.mode = InputMode::Filter;
             }
-            (Mode::Write(names, file), _) => self.mode = Mode::Write(names, edit_text_with_key(file, code)),
-            (Mode::Drain(names, reason), _) => self.mode = Mode::Drain(names, edit_text_with_key(reason, code)),
-            (Mode::Pager(mut pager, name), _) => {
+            (InputMode::Write(names, file), _) => self.mode = InputMode::Write(names, edit_text_with_key(file, code)),
+            (InputMode::Drain(names, reason), _) => {
+                self.mode = InputMode::Drain(names, edit_text_with_key(reason, code))
+            }
+            (InputMode::Pager(mut pager, name), _) => {
                 pager.scroll(code);
-                self.mode = Mode::Pager(pager, name);
+                self.mode = InputMode::Pager(pager, name);
             }
         }
-        Action::None
+        EventLoopAction::None
     }
 
-    fn handle_table_key(&mut self, key: KeyCode) -> Action {
+    fn handle_table_key(&mut self, key: KeyCode) -> EventLoopAction {
         let (selected, targets) =
-            (self.listing.selected().map(|host| host.name.clone()), self.listing.target_host_names());
+            (self.listing.selected().map(|host| host.name.clone()), self.listing.tagged_or_selected_host_names());
         match key {
-            KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = Mode::Filter,
+            KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = InputMode::Filter,
             KeyCode::Tab | KeyCode::BackTab => self.listing.toggle_view(),
             KeyCode::Char('L') if self.listing.labels().is_empty() => {
                 self.status_message = "no host has labels".to_owned()
             }
-            KeyCode::Char('L') => self.listing.next_group(),
+            KeyCode::Char('L') => self.listing.group_by_next_label(),
             KeyCode::Char('B') => self.listing.sort_by(SortKey::Best),
             KeyCode::Char('N') => self.listing.sort_by(SortKey::Name),
             KeyCode::Char('C') => self.listing.sort_by(SortKey::Load),
@@ -175,29 +179,29 @@ impl Screen {
                 }
                 self.scroll(KeyCode::Down);
             }
-            KeyCode::Enter => return selected.map_or(Action::None, Action::Login),
+            KeyCode::Enter => return selected.map_or(EventLoopAction::None, EventLoopAction::Login),
             KeyCode::Char('s') => {
                 if let Some(name) = selected {
-                    self.mode = Mode::Pager(Pager::default(), Some(name.clone()));
-                    return Action::Details(name);
+                    self.mode = InputMode::Pager(Pager::default(), Some(name.clone()));
+                    return EventLoopAction::Details(name);
                 }
             }
             KeyCode::Char('d' | 'u') if self.is_readonly => self.status_message = "disabled by --readonly".to_owned(),
             KeyCode::Char('w' | 'd' | 'u') if targets.is_empty() => {
                 self.status_message = "no host is selected".to_owned()
             }
-            KeyCode::Char('w') => self.mode = Mode::Write(targets, "hosts".to_owned()),
-            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / DRAINED_HOSTS_MAX).max(1) => {
+            KeyCode::Char('w') => self.mode = InputMode::Write(targets, "hosts".to_owned()),
+            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / HOSTS_PER_ALLOWED_DRAIN).max(1) => {
                 self.status_message = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
             }
-            KeyCode::Char('d') => self.mode = Mode::Drain(targets, String::new()),
-            KeyCode::Char('u') => self.mode = Mode::Undrain(targets),
+            KeyCode::Char('d') => self.mode = InputMode::Drain(targets, String::new()),
+            KeyCode::Char('u') => self.mode = InputMode::Undrain(targets),
             KeyCode::Char('?' | 'h') => {
                 let keys: String = KEY_HELP.iter().map(|(key, action)| format!("{key:<16}{action}\n")).collect();
-                self.mode = Mode::Pager(Pager::new(keys + LEGEND), None);
+                self.mode = InputMode::Pager(Pager::new(keys + LEGEND), None);
             }
-            KeyCode::Char('r') => return Action::Refresh,
-            KeyCode::Char('q') | KeyCode::F(10) => return Action::Quit,
+            KeyCode::Char('r') => return EventLoopAction::Refresh,
+            KeyCode::Char('q') | KeyCode::F(10) => return EventLoopAction::Quit,
             KeyCode::Esc => {
                 if self.listing.search.is_empty() && self.listing.tagged_hosts.is_empty() {
                     self.listing.filters.clear();
@@ -207,11 +211,11 @@ impl Screen {
             }
             _ => self.scroll(key),
         }
-        Action::None
+        EventLoopAction::None
     }
 
     fn scroll(&mut self, key: KeyCode) {
-        if let Mode::Pager(pager, _) = &mut self.mode {
+        if let InputMode::Pager(pager, _) = &mut self.mode {
             pager.scroll(key);
         } else if let Some(rows) = scroll_delta(key, self.area.height.into()) {
             self.listing.select(self.listing.cursor.saturating_add_signed(rows));
@@ -234,7 +238,7 @@ impl Screen {
         match mouse.kind {
             MouseEventKind::ScrollUp => self.scroll(KeyCode::Up),
             MouseEventKind::ScrollDown => self.scroll(KeyCode::Down),
-            MouseEventKind::Down(MouseButton::Left) if matches!(self.mode, Mode::Table) => {
+            MouseEventKind::Down(MouseButton::Left) if matches!(self.mode, InputMode::Table) => {
                 if (self.area.y..self.area.bottom()).contains(&mouse.row) {
                     self.listing.select(self.first_row + usize::from(mouse.row - self.area.y));
                 } else if mouse.row == HEADER_LINES - 1 && self.listing.view == View::Hosts {
@@ -254,13 +258,17 @@ impl Screen {
         let draw_line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
             table::draw_text(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
         };
-        if let Mode::Pager(pager, _) = &mut self.mode {
-            let top = u16::from(self.error.is_some());
-            let body = Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area };
+        if let InputMode::Pager(pager, _) = &mut self.mode {
+            let error_line_height = u16::from(self.error.is_some());
+            let body = Rect {
+                y: area.y + error_line_height,
+                height: area.height.saturating_sub(error_line_height + 1),
+                ..area
+            };
             let footer = pager.draw(body, buffer);
             draw_line(buffer, body.bottom(), &footer, Modifier::REVERSED);
         } else {
-            let footer = self.filter_lines() + &self.prompt();
+            let footer = self.filter_status_text() + &self.prompt_text();
             let footer = wrap(&footer, width);
             let height = usize::from(area.height.saturating_sub(HEADER_LINES)).saturating_sub(footer.len());
             self.area = Rect { y: area.y + HEADER_LINES, height: height as u16, ..area };
@@ -286,9 +294,9 @@ impl Screen {
     }
 
     /// The active filters and their error, or nothing if there are none.
-    fn filter_lines(&self) -> String {
+    fn filter_status_text(&self) -> String {
         let Listing { filters, search, search_error, matching_indices: matching, table, .. } = &self.listing;
-        let typed = if matches!(self.mode, Mode::Filter) { format!("{search}_") } else { search.clone() };
+        let typed = if matches!(self.mode, InputMode::Filter) { format!("{search}_") } else { search.clone() };
         let parts: Vec<&str> =
             filters.iter().map(Filter::text).chain([&*typed]).filter(|text| !text.is_empty()).collect();
         match search_error {
@@ -303,15 +311,15 @@ impl Screen {
         }
     }
 
-    fn prompt(&self) -> String {
+    fn prompt_text(&self) -> String {
         let list = |names: &[String]| fold_host_names(names.iter().map(String::as_str));
         match &self.mode {
-            Mode::Filter => "Type a name, label or expression (gpus_free > 0)  Enter keep  Esc clear".to_owned(),
-            Mode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
-            Mode::Drain(names, reason) => format!("Reason for draining {}: {reason}_  (Esc cancels)", list(names)),
-            Mode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
-            Mode::Table | Mode::Pager(..) if !self.status_message.is_empty() => self.status_message.clone(),
-            Mode::Table | Mode::Pager(..) => {
+            InputMode::Filter => "Type a name, label or expression (gpus_free > 0)  Enter keep  Esc clear".to_owned(),
+            InputMode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
+            InputMode::Drain(names, reason) => format!("Reason for draining {}: {reason}_  (Esc cancels)", list(names)),
+            InputMode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
+            InputMode::Table | InputMode::Pager(..) if !self.status_message.is_empty() => self.status_message.clone(),
+            InputMode::Table | InputMode::Pager(..) => {
                 let view = if self.listing.view == View::Hosts { "GPUs" } else { "hosts" };
                 let drain = if self.is_readonly { "" } else { "d drain  " };
                 format!("Enter ssh  s details  / filter  Tab {view}  L group  {drain}? help  q quit")

@@ -243,7 +243,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
 }
 
 /// The totals and all rows as text.
-pub(crate) fn snapshot(listing: &Listing, width: u16, theme: Theme) -> String {
+pub(crate) fn render_as_text(listing: &Listing, width: u16, theme: Theme) -> String {
     let height = u16::try_from(listing.rows.len() + 1).unwrap_or(u16::MAX);
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     draw(listing, listing.fetched_at, 0, buffer.area, theme, &mut buffer);

@@ -24,7 +24,7 @@ impl RawTerminal {
         exit_on_hangup_or_signal()?;
         let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
-            restore();
+            restore_terminal();
             previous_hook(panic);
         }));
         enter_raw_mode()?;
@@ -32,8 +32,8 @@ impl RawTerminal {
     }
 
     /// Restores the terminal while `task` runs.
-    pub fn suspend<T>(&mut self, task: impl FnOnce() -> T) -> io::Result<T> {
-        restore();
+    pub fn run_with_terminal_restored<T>(&mut self, task: impl FnOnce() -> T) -> io::Result<T> {
+        restore_terminal();
         let result = task();
         enter_raw_mode()?;
         self.0.clear()?;
@@ -46,14 +46,14 @@ fn enter_raw_mode() -> io::Result<()> {
     execute!(io::stdout(), EnterAlternateScreen, EnableMouseCapture)
 }
 
-fn restore() {
+fn restore_terminal() {
     let _ = execute!(io::stdout(), DisableMouseCapture, LeaveAlternateScreen, ratatui::crossterm::cursor::Show);
     let _ = disable_raw_mode();
 }
 
 impl Drop for RawTerminal {
     fn drop(&mut self) {
-        restore();
+        restore_terminal();
     }
 }
 
@@ -63,7 +63,7 @@ fn exit_on_hangup_or_signal() -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGHUP])?;
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         if signals.forever().next().is_some() {
-            restore();
+            restore_terminal();
             process::exit(0);
         }
     })?;

@@ -33,16 +33,16 @@ impl AccessPolicy {
     }
 
     /// Whether `client` is served. `None` is a client of a Unix socket, which file permissions control.
-    pub(super) fn allows(&self, client: Option<IpAddr>) -> bool {
+    pub(super) fn allows_client(&self, client: Option<IpAddr>) -> bool {
         client.is_none_or(|address| address.is_loopback() || self.networks.accepts(address))
     }
 
     /// Returns the refusal if the request must not be served.
-    pub(super) fn check(&self, request: &Parts, client: Option<IpAddr>) -> Result<(), Reply> {
-        if !self.allows(client) {
+    pub(super) fn check_request_allowed(&self, request: &Parts, client: Option<IpAddr>) -> Result<(), Reply> {
+        if !self.allows_client(client) {
             return Err(Reply::error(StatusCode::FORBIDDEN, "your address is not allowed (see peermon serve --allow)"));
         }
-        let target = authority(request)?;
+        let target = request_authority(request)?;
         if client.is_some() && target.is_some_and(|target| !self.is_local_name(target.host())) {
             return Err(Reply::error(
                 StatusCode::MISDIRECTED_REQUEST,
@@ -68,7 +68,7 @@ impl AccessPolicy {
 }
 
 /// The server that a request addresses (RFC 9112, section 3.2). Only HTTP/1.0 may omit it.
-fn authority(request: &Parts) -> Result<Option<Authority>, Reply> {
+fn request_authority(request: &Parts) -> Result<Option<Authority>, Reply> {
     let invalid = || Reply::error(StatusCode::BAD_REQUEST, "the request needs exactly one valid Host header");
     let mut headers = request.headers.get_all(HOST).iter();
     let header = match (headers.next(), headers.next()) {
@@ -121,7 +121,7 @@ mod tests {
         let access =
             AccessPolicy { networks: NetworkList::new(vec!["192.0.2.0/25".parse().unwrap()]), names: Vec::new() };
         let allowed =
-            ["192.0.2.7", "127.0.0.1", "192.0.2.200"].map(|client| access.allows(Some(client.parse().unwrap())));
+            ["192.0.2.7", "127.0.0.1", "192.0.2.200"].map(|client| access.allows_client(Some(client.parse().unwrap())));
         assert_eq!(allowed, [true, true, false]);
     }
 }

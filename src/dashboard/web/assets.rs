@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use super::http::{Reply, entity_tag};
 
-const PAGE: &str = include_str!("assets/index.html");
+const INDEX_HTML: &str = include_str!("assets/index.html");
 
 /// Marks the place of the table for browsers without JavaScript.
 const TABLE_PLACEHOLDER: &str = "@TABLE@";
@@ -32,11 +32,11 @@ const FILES: &[(&str, &str, &str)] = &[
 ];
 
 /// A hash of all files.
-pub(super) static VERSION: LazyLock<String> = LazyLock::new(|| {
-    entity_tag(FILES.iter().map(|(_, _, content)| *content).chain([PAGE]).collect::<String>().as_bytes())
+pub(super) static ASSETS_HASH: LazyLock<String> = LazyLock::new(|| {
+    entity_tag(FILES.iter().map(|(_, _, content)| *content).chain([INDEX_HTML]).collect::<String>().as_bytes())
 });
 
-pub(super) fn file(name: &str) -> Option<Reply> {
+pub(super) fn static_file_reply(name: &str) -> Option<Reply> {
     FILES
         .iter()
         .find(|(file_name, ..)| *file_name == name)
@@ -44,7 +44,7 @@ pub(super) fn file(name: &str) -> Option<Reply> {
 }
 
 /// The page. Browsers without JavaScript show `plain_text`.
-pub(super) fn page(plain_text: &str) -> Reply {
+pub(super) fn index_page_reply(plain_text: &str) -> Reply {
     let escaped = plain_text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    Reply::ok("text/html; charset=utf-8", PAGE.replace(TABLE_PLACEHOLDER, &escaped))
+    Reply::ok("text/html; charset=utf-8", INDEX_HTML.replace(TABLE_PLACEHOLDER, &escaped))
 }

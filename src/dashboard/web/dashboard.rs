@@ -99,7 +99,7 @@ pub(super) fn overview(
         }
     });
     let overview = Overview {
-        assets: &assets::VERSION,
+        assets: &assets::ASSETS_HASH,
         isolated: table.isolated,
         filter_error: search_matches.as_ref().err(),
         rooms,

@@ -10,9 +10,9 @@ use crate::model::{HostState, HostView};
 use crate::scheduler::placement::hosts_named;
 
 /// The default port of node_exporter.
-const EXPORTER_PORT: u16 = 9100;
+const NODE_EXPORTER_PORT: u16 = 9100;
 
-const STATES: [&str; 5] = ["fresh", "late", "suspect", "left", "dead"];
+const HOST_STATE_NAMES: [&str; 5] = ["fresh", "late", "suspect", "left", "dead"];
 
 /// False if this host may be on the small side of a partition. Hosts that shut down cleanly are no sign of one.
 fn is_in_majority_partition(table: &HostTable) -> bool {
@@ -22,15 +22,15 @@ fn is_in_majority_partition(table: &HostTable) -> bool {
 }
 
 /// The target list for `http_sd`. After an error, Prometheus keeps its previous list.
-pub(super) fn service_discovery(table: &HostTable, port: Option<&str>, state: Option<&str>) -> Reply {
+pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, state: Option<&str>) -> Reply {
     if !is_in_majority_partition(table) {
         return Reply::unavailable("fewer than half of the known hosts are reachable");
     }
-    let Ok(port) = port.map_or(Ok(EXPORTER_PORT), str::parse) else {
+    let Ok(port) = port.map_or(Ok(NODE_EXPORTER_PORT), str::parse) else {
         return Reply::error(StatusCode::BAD_REQUEST, "port must be a number up to 65535");
     };
-    if state.is_some_and(|state| !STATES.contains(&state)) {
-        return Reply::error(StatusCode::BAD_REQUEST, &format!("state must be one of {}", STATES.join(", ")));
+    if state.is_some_and(|state| !HOST_STATE_NAMES.contains(&state)) {
+        return Reply::error(StatusCode::BAD_REQUEST, &format!("state must be one of {}", HOST_STATE_NAMES.join(", ")));
     }
     let target = |host: &HostView| {
         let mut labels = Map::new();

@@ -70,7 +70,7 @@ impl Reply {
                 body.clear();
             }
         }
-        if body.len() >= COMPRESS_MIN_BYTES && accepts(request, header::ACCEPT_ENCODING, "gzip") {
+        if body.len() >= COMPRESS_MIN_BYTES && header_accepts_token(request, header::ACCEPT_ENCODING, "gzip") {
             response = response.header(header::CONTENT_ENCODING, "gzip");
             body = gzip(&body);
         }
@@ -79,7 +79,7 @@ impl Reply {
 }
 
 /// Whether an Accept-style header lists `token` with a weight above zero.
-pub(super) fn accepts(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
+pub(super) fn header_accepts_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
     let is_zero_weight =
         |(key, weight): (&str, &str)| key.eq_ignore_ascii_case("q") && weight.parse::<f32>() == Ok(0.0);
     header_items(headers, name).any(|item| {

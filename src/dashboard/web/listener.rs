@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 /// Lets the owner and the group connect.
-const GROUP_MODE: u32 = 0o660;
+const GROUP_ACCESS_SOCKET_MODE: u32 = 0o660;
 
 /// The value of `--listen`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub(crate) fn bind_unix(path: &Path, mode: Option<u32>, group: Option<u32>) -> i
     if group.is_some() {
         chown(path, None, group).map_err(|error| io::Error::other(format!("cannot change its group: {error}")))?;
     }
-    if let Some(mode) = mode.or(group.map(|_| GROUP_MODE)) {
+    if let Some(mode) = mode.or(group.map(|_| GROUP_ACCESS_SOCKET_MODE)) {
         fs::set_permissions(path, Permissions::from_mode(mode))?;
     }
     Ok(listener)

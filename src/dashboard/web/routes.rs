@@ -6,7 +6,7 @@ use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use super::http::{Reply, TEXT_CONTENT_TYPE, accepts};
+use super::http::{Reply, TEXT_CONTENT_TYPE, header_accepts_token};
 use super::seats::Room;
 use super::source::{DataSource, Snapshot};
 use super::{assets, dashboard, feeds};
@@ -15,7 +15,7 @@ use crate::cli::render::{self, ColourStyle};
 use crate::client::HostTable;
 use crate::facts::{FIELDS, Field, UserPresence};
 use crate::model::parse::hostlist::natural_order;
-use crate::model::parse::{boolean, excerpt};
+use crate::model::parse::{excerpt, parse_boolean};
 use crate::model::{HistoryQuery, HistoryReply, HostView};
 use crate::scheduler::placement::{Policy, SelectionCriteria, hosts_named, rank};
 
@@ -48,32 +48,32 @@ impl WebApp {
         let query =
             Query(form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes()).into_owned().collect());
         let reply = match path[..] {
-            [""] => Ok(self.page()),
-            ["assets", name] => Ok(assets::file(name).unwrap_or_else(not_found)),
+            [""] => Ok(self.index_page_reply()),
+            ["assets", name] => Ok(assets::static_file_reply(name).unwrap_or_else(not_found)),
             ["data", name] => self.dashboard_data(name, &query),
             _ => self.api_reply(&path, &query, request),
         };
         reply.unwrap_or_else(Reply::unavailable)
     }
 
-    pub(super) fn agent_check_reply(&mut self, name: &str) -> Option<String> {
+    pub(super) fn haproxy_agent_reply_for_host(&mut self, name: &str) -> Option<String> {
         feeds::haproxy_agent_reply(&self.source.snapshot().ok()?.table, name)
     }
 
-    fn page(&mut self) -> Reply {
+    fn index_page_reply(&mut self) -> Reply {
         let text = self.source.snapshot().map(|snapshot| {
             let mut columns = render::table::columns(&[], HostNamingMode::Names, &snapshot.table.hosts);
             columns.retain(|field| self.is_field_visible(field.name));
             render::table::hosts(&ranked_hosts(&snapshot.table, true), &columns, ColourStyle::Plain)
         });
-        assets::page(&text.unwrap_or_else(|error| error))
+        assets::index_page_reply(&text.unwrap_or_else(|error| error))
     }
 
     /// History is `null` if the daemon cannot provide it; the page then says so and shows the rest.
     fn dashboard_data(&mut self, name: &str, query: &Query) -> Result<Reply, String> {
         Ok(Reply::json(match name {
             "overview" => {
-                let table = self.source.full_table()?;
+                let table = self.source.table_with_down_hosts()?;
                 let filter = query.get("q").unwrap_or_default();
                 dashboard::overview(&table, &self.source.query.rank(&table), filter, &self.rooms, self.show_users)
             }
@@ -98,7 +98,7 @@ impl WebApp {
         let snapshot = self.source.snapshot()?;
         let table = &snapshot.table;
         let unknown = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
-        let include_all = query.get("all").is_some_and(|all| all != "0" && boolean(all) != Some(false));
+        let include_all = query.get("all").is_some_and(|all| all != "0" && parse_boolean(all) != Some(false));
         Ok(match (path, unknown) {
             (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table) {
                 Some(history) => Reply::json(render::json::history(&history)),
@@ -121,13 +121,13 @@ impl WebApp {
                 let mut rows: Vec<_> =
                     table.hosts.iter().flat_map(|host| dashboard::gpu_rows(host, self.show_users)).collect();
                 rows.sort_by(|a, b| natural_order(&a.host, &b.host));
-                Reply::json(render::gpus::json(&rows))
+                Reply::json(render::gpus::format_json(&rows))
             }
             (["api", "v1", "events"], _) => {
                 Reply::json(render::json::history(&self.source.history(&HistoryQuery::Events)?))
             }
-            (["metrics"], _) => self.metrics(&snapshot, include_all, request)?,
-            (["sd"], _) => feeds::service_discovery(table, query.get("port"), query.get("state")),
+            (["metrics"], _) => self.metrics_reply(&snapshot, include_all, request)?,
+            (["sd"], _) => feeds::prometheus_targets_reply(table, query.get("port"), query.get("state")),
             (["healthz"], _) if table.isolated => Reply::unavailable("the daemon has lost contact with all peers"),
             (["healthz"], _) => Reply::ok(TEXT_CONTENT_TYPE, "ok\n"),
             _ => not_found(),
@@ -154,20 +154,20 @@ impl WebApp {
         (!history.hosts.is_empty()).then_some(history)
     }
 
-    fn metrics(
+    fn metrics_reply(
         &mut self,
         Snapshot { table, status }: &Snapshot,
         include_all: bool,
         request: &Parts,
     ) -> Result<Reply, String> {
-        let is_open_metrics = accepts(&request.headers, ACCEPT, "application/openmetrics-text");
+        let is_open_metrics = header_accepts_token(&request.headers, ACCEPT, "application/openmetrics-text");
         let content_type = if is_open_metrics {
             "application/openmetrics-text; version=1.0.0; charset=utf-8"
         } else {
             "text/plain; version=0.0.4; charset=utf-8"
         };
         // Dead hosts expire from the table within an hour, which must not clear an alert.
-        let full_table = include_all.then(|| self.source.full_table()).transpose()?;
+        let full_table = include_all.then(|| self.source.table_with_down_hosts()).transpose()?;
         let hosts = &full_table.as_ref().unwrap_or(table).hosts;
         let shown: Vec<&HostView> = hosts.iter().filter(|host| include_all || host.id == table.own).collect();
         let text =
@@ -182,7 +182,7 @@ fn not_found() -> Reply {
 
 /// The eligible hosts in rank order, followed by the others if `include_all`.
 fn ranked_hosts(table: &HostTable, include_all: bool) -> Vec<&HostView> {
-    let ranking = rank(&table.hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
+    let ranking = rank(&table.hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 0);
     let eligible = ranking.eligible.iter().map(|ranked| ranked.host);
     let excluded = ranking.excluded.iter().filter(|_| include_all).map(|(host, _)| *host);
     eligible.chain(excluded).collect()

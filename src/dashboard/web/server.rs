@@ -36,7 +36,7 @@ const REQUEST_HEAD_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 64;
 
 /// An agent check sends one host name and a newline.
-const AGENT_REQUEST_BYTES_MAX: u64 = 256;
+const HAPROXY_REQUEST_BYTES_MAX: u64 = 256;
 
 /// Prevents a busy loop when `accept` keeps failing.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
@@ -44,14 +44,14 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
 /// Serves HTTP, and HAProxy agent checks if `agent` is given, until the process ends.
 pub(crate) fn run(
     http: Listener,
-    agent: Option<Listener>,
+    haproxy_agent_listener: Option<Listener>,
     access: AccessPolicy,
-    site: WebApp,
+    web_app: WebApp,
 ) -> io::Result<Infallible> {
-    let server = Arc::new(Server { access, site: Arc::new(Mutex::new(site)), connections: Mutex::default() });
+    let server = Arc::new(Server { access, web_app: Arc::new(Mutex::new(web_app)), connections: Mutex::default() });
     runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?.block_on(async {
-        if let Some(agent) = agent {
-            task::spawn(Arc::clone(&server).listen(Acceptor::new(agent)?, Protocol::Agent));
+        if let Some(haproxy_agent_listener) = haproxy_agent_listener {
+            task::spawn(Arc::clone(&server).listen(Acceptor::new(haproxy_agent_listener)?, Protocol::Agent));
         }
         Ok(server.listen(Acceptor::new(http)?, Protocol::Http).await)
     })
@@ -99,7 +99,7 @@ impl Acceptor {
 
 struct Server {
     access: AccessPolicy,
-    site: Arc<Mutex<WebApp>>,
+    web_app: Arc<Mutex<WebApp>>,
     /// Oldest first.
     connections: Mutex<VecDeque<JoinHandle<()>>>,
 }
@@ -133,7 +133,7 @@ impl Server {
     async fn serve(self: Arc<Self>, connection: Connection, protocol: Protocol) {
         let _ = match protocol {
             Protocol::Http => time::timeout(CONNECTION_TIMEOUT, self.serve_http(connection)).await,
-            Protocol::Agent => time::timeout(CONNECTION_TIMEOUT, self.serve_agent_check(connection)).await,
+            Protocol::Agent => time::timeout(CONNECTION_TIMEOUT, self.serve_haproxy_agent_check(connection)).await,
         };
     }
 
@@ -142,9 +142,11 @@ impl Server {
         let service = service_fn(move |request: Request<Incoming>| {
             let (server, request) = (Arc::clone(&self), request.into_parts().0);
             async move {
-                match server.access.check(&request, client) {
+                match server.access.check_request_allowed(&request, client) {
                     Ok(()) => {
-                        server.with_web_app(move |site| site.reply(&request).into_response(&request.headers)).await
+                        server
+                            .with_web_app(move |web_app| web_app.reply(&request).into_response(&request.headers))
+                            .await
                     }
                     Err(refusal) => Ok(refusal.into_response(&request.headers)),
                 }
@@ -156,13 +158,15 @@ impl Server {
         builder.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
     }
 
-    async fn serve_agent_check(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
-        if !self.access.allows(connection.client) {
+    async fn serve_haproxy_agent_check(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
+        if !self.access.allows_client(connection.client) {
             return Ok(());
         }
         let mut line = String::new();
-        BufReader::new((&mut connection.stream).take(AGENT_REQUEST_BYTES_MAX)).read_line(&mut line).await?;
-        let reply = self.with_web_app(move |site| site.agent_check_reply(line.strip_suffix('\n')?.trim())).await?;
+        BufReader::new((&mut connection.stream).take(HAPROXY_REQUEST_BYTES_MAX)).read_line(&mut line).await?;
+        let reply = self
+            .with_web_app(move |web_app| web_app.haproxy_agent_reply_for_host(line.strip_suffix('\n')?.trim()))
+            .await?;
         connection.stream.write_all(reply.unwrap_or_default().as_bytes()).await
     }
 
@@ -171,7 +175,7 @@ impl Server {
         &self,
         work: impl FnOnce(&mut WebApp) -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        let mut site = Arc::clone(&self.site).lock_owned().await;
-        task::spawn_blocking(move || work(&mut site)).await
+        let mut web_app = Arc::clone(&self.web_app).lock_owned().await;
+        task::spawn_blocking(move || work(&mut web_app)).await
     }
 }

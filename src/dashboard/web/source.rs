@@ -48,7 +48,7 @@ impl DataSource {
     }
 
     pub(super) fn snapshot(&mut self) -> Result<Arc<Snapshot>, String> {
-        let fetch = || match self.query.fetch() {
+        let fetch = || match self.query.fetch_host_table() {
             Ok(mut response) => Ok(Arc::new(Snapshot { status: response.client.status().ok(), table: response.table })),
             Err(failure) => Err(failure.message),
         };
@@ -56,7 +56,7 @@ impl DataSource {
     }
 
     /// The table, plus the down hosts that only the history still knows.
-    pub(super) fn full_table(&mut self) -> Result<HostTable, String> {
+    pub(super) fn table_with_down_hosts(&mut self) -> Result<HostTable, String> {
         let mut table = self.snapshot()?.table.clone();
         let down = self.down_hosts_cache.get(HISTORY_AGE_MAX, || {
             down_hosts::fetch_expired_hosts(&self.query.settings, &self.query.daemon).unwrap_or_default()

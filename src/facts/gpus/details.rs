@@ -12,14 +12,14 @@ pub(super) const USERS_FACT_NUMBER: u32 = 34;
 
 /// The bits of a status byte.
 const UNUSABLE_REASON_MASK: u8 = 0x0f;
-const RESERVED_BIT: u8 = 0x10;
+const GPU_RESERVED_BIT: u8 = 0x10;
 
 const NO_TEMPERATURE: u8 = u8::MAX;
 
 /// A duration has two bits that select one of these units, in seconds, and a 14-bit count.
-const DURATION_UNITS: [u64; 4] = [1, 60, 3_600, 86_400];
+const DURATION_UNIT_SECONDS: [u64; 4] = [1, 60, 3_600, 86_400];
 const DURATION_BITS: u32 = 14;
-const DURATION_COUNT_MAX: u16 = (1 << DURATION_BITS) - 1;
+const DURATION_VALUE_MAX: u16 = (1 << DURATION_BITS) - 1;
 
 /// The longest user name that utmp allows. Longer names are cut.
 const USER_NAME_MAX: usize = 32;
@@ -28,22 +28,22 @@ const USER_NAME_MAX: usize = 32;
 const USERS_BYTES_MAX: usize = 96;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Status {
+pub(super) struct GpuStatus {
     pub reserved: bool,
     pub unusable: Option<GpuUnusableReason>,
 }
 
 /// The status of every possible slot.
-pub(super) fn statuses(report: &OptionalFacts) -> impl Iterator<Item = Status> {
+pub(super) fn statuses(report: &OptionalFacts) -> impl Iterator<Item = GpuStatus> {
     let entries = report.get(STATUS_FACT_NUMBER).and_then(|bytes| bytes.get(1..)).unwrap_or_default();
     (0..GPUS_MAX).map(move |slot| {
         let [byte] = unpack_entry(entries, slot).unwrap_or([0]);
         let unusable = GpuUnusableReason::ALL.into_iter().find(|reason| *reason as u8 == byte & UNUSABLE_REASON_MASK);
-        Status { reserved: byte & RESERVED_BIT != 0, unusable }
+        GpuStatus { reserved: byte & GPU_RESERVED_BIT != 0, unusable }
     })
 }
 
-pub(super) fn read_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu]) {
+pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu]) {
     let [temperatures, durations, users] = [TEMPERATURES_FACT_NUMBER, DURATIONS_FACT_NUMBER, USERS_FACT_NUMBER]
         .map(|number| report.get(number).unwrap_or_default());
     let users = read_users(users).unwrap_or_default();
@@ -59,7 +59,8 @@ pub(super) fn read_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu]) {
 }
 
 pub(super) fn write_status(gpus: &[Gpu], waiting: usize, report: &mut OptionalFacts) {
-    let status = |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * RESERVED_BIT)];
+    let status =
+        |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * GPU_RESERVED_BIT)];
     let mut bytes = vec![u8::try_from(waiting).unwrap_or(u8::MAX)];
     bytes.extend(pack_entries(gpus.iter().map(status)));
     if bytes.iter().any(|byte| *byte != 0) {
@@ -79,8 +80,8 @@ pub(super) fn write_durations(seconds: impl Iterator<Item = u64>, report: &mut O
 }
 
 fn write_duration(seconds: u64) -> [u8; 2] {
-    let encoded = (0_u16..).zip(DURATION_UNITS).find_map(|(code, unit)| {
-        let count = u16::try_from(seconds / unit).ok().filter(|count| *count <= DURATION_COUNT_MAX)?;
+    let encoded = (0_u16..).zip(DURATION_UNIT_SECONDS).find_map(|(code, unit)| {
+        let count = u16::try_from(seconds / unit).ok().filter(|count| *count <= DURATION_VALUE_MAX)?;
         Some((code << DURATION_BITS) | count)
     });
     encoded.unwrap_or(u16::MAX).to_be_bytes()
@@ -88,7 +89,7 @@ fn write_duration(seconds: u64) -> [u8; 2] {
 
 fn read_duration(bytes: [u8; 2]) -> u64 {
     let encoded = u16::from_be_bytes(bytes);
-    u64::from(encoded & DURATION_COUNT_MAX) * DURATION_UNITS[usize::from(encoded >> DURATION_BITS)]
+    u64::from(encoded & DURATION_VALUE_MAX) * DURATION_UNIT_SECONDS[usize::from(encoded >> DURATION_BITS)]
 }
 
 /// Writes a slot mask, a length and a name for as many users as fit into `max_len` bytes.

@@ -3,23 +3,24 @@
 use super::{Gpu, pack_entries, unpack_entry};
 use crate::model::OptionalFacts;
 
-pub(super) const NUMBER: u32 = 35;
+pub(super) const FACT_NUMBER: u32 = 35;
 
 /// The unit of an entry. Drivers keep less than the 2 GiB that a byte can then express.
-const STEP_BYTES: u64 = 8 << 20;
+const ENCODING_UNIT_BYTES: u64 = 8 << 20;
 
 pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
-    let steps = |gpu: &Gpu| [u8::try_from(gpu.memory_driver_bytes.unwrap_or(0) / STEP_BYTES).unwrap_or(u8::MAX)];
+    let steps =
+        |gpu: &Gpu| [u8::try_from(gpu.memory_driver_bytes.unwrap_or(0) / ENCODING_UNIT_BYTES).unwrap_or(u8::MAX)];
     let bytes = pack_entries(gpus.iter().map(steps));
     if bytes != [0] {
-        metadata.put(NUMBER, &bytes);
+        metadata.put(FACT_NUMBER, &bytes);
     }
 }
 
-pub(super) fn apply(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
-    let entries = metadata.get(NUMBER).unwrap_or_default();
+pub(super) fn decode_into_gpus(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
+    let entries = metadata.get(FACT_NUMBER).unwrap_or_default();
     for (slot, gpu) in gpus.iter_mut().enumerate() {
-        let bytes = unpack_entry(entries, slot).map(|[steps]| u64::from(steps) * STEP_BYTES);
+        let bytes = unpack_entry(entries, slot).map(|[steps]| u64::from(steps) * ENCODING_UNIT_BYTES);
         gpu.memory_driver_bytes = bytes.filter(|bytes| *bytes > 0);
     }
 }

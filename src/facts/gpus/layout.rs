@@ -11,25 +11,28 @@ pub(super) const FACT_NUMBER: u32 = 30;
 const VENDOR_MASK: u8 = 0x0f;
 const MIG_BIT: u8 = 0x10;
 const UNIFIED_MEMORY_BIT: u8 = 0x20;
-const MPS: u8 = 0x40;
+const MPS_BIT: u8 = 0x40;
 const NO_INDEX: u8 = u8::MAX;
 
-pub(super) fn write(gpus: &[Gpu], omitted: usize, metadata: &mut OptionalFacts) {
-    let mut runs: Vec<[u8; 3]> = Vec::new();
+pub(super) fn write(gpus: &[Gpu], omitted_gpu_count: usize, metadata: &mut OptionalFacts) {
+    let mut run_length_entries: Vec<[u8; 3]> = Vec::new();
     for gpu in gpus {
         let flags = gpu.vendor as u8
             | (u8::from(gpu.mig) * MIG_BIT)
             | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY_BIT)
-            | (u8::from(gpu.mps) * MPS);
+            | (u8::from(gpu.mps) * MPS_BIT);
         let index = gpu.driver_index.unwrap_or(NO_INDEX);
-        match runs.last_mut() {
+        match run_length_entries.last_mut() {
             Some([len, run_flags, first]) if *run_flags == flags && nth_driver_index(flags, *first, *len) == index => {
                 *len += 1
             }
-            _ => runs.push([1, flags, index]),
+            _ => run_length_entries.push([1, flags, index]),
         }
     }
-    metadata.put(FACT_NUMBER, &[&[u8::try_from(omitted).unwrap_or(u8::MAX)], runs.as_flattened()].concat());
+    metadata.put(
+        FACT_NUMBER,
+        &[&[u8::try_from(omitted_gpu_count).unwrap_or(u8::MAX)], run_length_entries.as_flattened()].concat(),
+    );
 }
 
 fn nth_driver_index(flags: u8, first: u8, nth: u8) -> u8 {
@@ -37,26 +40,30 @@ fn nth_driver_index(flags: u8, first: u8, nth: u8) -> u8 {
 }
 
 /// The flags and driver index of each slot.
-fn slots(bytes: &[u8]) -> impl Iterator<Item = (u8, u8)> {
-    let (runs, _) = bytes.get(1..).unwrap_or_default().as_chunks::<3>();
-    runs.iter().flat_map(|&[len, flags, first]| (0..len).map(move |nth| (flags, nth_driver_index(flags, first, nth))))
+fn flags_and_driver_indices(bytes: &[u8]) -> impl Iterator<Item = (u8, u8)> {
+    let (run_length_entries, _) = bytes.get(1..).unwrap_or_default().as_chunks::<3>();
+    run_length_entries
+        .iter()
+        .flat_map(|&[len, flags, first]| (0..len).map(move |nth| (flags, nth_driver_index(flags, first, nth))))
 }
 
 pub(super) fn is_valid(bytes: &[u8]) -> bool {
-    bytes.len() % 3 == 1 && slots(bytes).nth(GPUS_MAX).is_none()
+    bytes.len() % 3 == 1 && flags_and_driver_indices(bytes).nth(GPUS_MAX).is_none()
 }
 
-pub(super) fn read_into_gpus(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
-    for (gpu, (flags, index)) in gpus.iter_mut().zip(slots(metadata.get(FACT_NUMBER).unwrap_or_default())) {
+pub(super) fn decode_layout_into_gpus(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
+    for (gpu, (flags, index)) in
+        gpus.iter_mut().zip(flags_and_driver_indices(metadata.get(FACT_NUMBER).unwrap_or_default()))
+    {
         gpu.vendor = GpuVendor::ALL.get(usize::from(flags & VENDOR_MASK)).copied().unwrap_or(gpu.vendor);
         gpu.mig = flags & MIG_BIT != 0;
-        gpu.mps = flags & MPS != 0;
+        gpu.mps = flags & MPS_BIT != 0;
         gpu.unified_memory = flags & UNIFIED_MEMORY_BIT != 0;
         gpu.driver_index = (index != NO_INDEX).then_some(index);
     }
 }
 
 /// The number of GPUs beyond [`GPUS_MAX`].
-pub(super) fn omitted(metadata: &OptionalFacts) -> u8 {
+pub(super) fn omitted_gpu_count(metadata: &OptionalFacts) -> u8 {
     metadata.get(FACT_NUMBER).and_then(|bytes| bytes.first().copied()).unwrap_or(0)
 }

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, Section, Unit, Value, number};
+use super::fields::{Field, HostDetailSection, Unit, Value, number};
 use super::flags::HostFlags;
 use crate::model::{HostView, OptionalFacts};
 pub use device::{Gpu, GpuState, GpuUnusableReason, GpuVendor};
@@ -60,22 +60,23 @@ pub(super) const USAGE_FACT: Fact = Fact::optional(
             Unit::Text,
             |host| Value::Text(Gpus::problems(host).join("; ")),
         )
-        .with_detail_row(Section::Health, "GPU problem"),
+        .with_detail_row(HostDetailSection::Health, "GPU problem"),
         Field::new("gpu_list", "GPUS", "details of each GPU; shown as free/total in tables", Unit::Devices, |host| {
             Value::Devices(Gpus::from_host(host).unwrap_or_default().list)
         })
-        .conditional_column(),
+        .default_column_if_known(),
     ],
     |bytes| usage::Usage::read(bytes).is_some(),
-    |published, current| Gpus::slot_masks(published).1 != Gpus::slot_masks(current).1,
+    |published, current| Gpus::all_and_free_gpu_masks(published).1 != Gpus::all_and_free_gpu_masks(current).1,
 );
 
-pub(super) const SHORT_MODELS_FACT: Fact =
+pub(super) const SHORT_MODEL_NAMES_FACT: Fact =
     metadata_fact::<{ models::SHORT_NAMES_FACT_NUMBER }>(|bytes| models::read_short_names(bytes).is_some());
 pub(super) const LAYOUT_FACT: Fact = metadata_fact::<{ layout::FACT_NUMBER }>(layout::is_valid);
-pub(super) const EXACT_MODELS_FACT: Fact =
-    metadata_fact::<{ models::EXACT_NAMES_FACT_NUMBER }>(|bytes| models::read_exact_names(bytes).is_some());
-pub(super) const DRIVER_MEMORY: Fact = metadata_fact::<{ driver_memory::NUMBER }>(|bytes| bytes.len() <= GPUS_MAX);
+pub(super) const FULL_MODEL_NAMES_FACT: Fact =
+    metadata_fact::<{ models::FULL_NAMES_FACT_NUMBER }>(|bytes| models::read_full_names(bytes).is_some());
+pub(super) const DRIVER_MEMORY_FACT: Fact =
+    metadata_fact::<{ driver_memory::FACT_NUMBER }>(|bytes| bytes.len() <= GPUS_MAX);
 
 pub(super) const STATUS_FACT: Fact = Fact::optional(
     details::STATUS_FACT_NUMBER,
@@ -97,13 +98,13 @@ pub(super) const USERS_FACT: Fact =
 /// The facts that the sensor process supplies.
 pub(super) const SENSOR_FACTS: &[Fact] = &[
     USAGE_FACT,
-    SHORT_MODELS_FACT,
+    SHORT_MODEL_NAMES_FACT,
     STATUS_FACT,
     LAYOUT_FACT,
-    EXACT_MODELS_FACT,
+    FULL_MODEL_NAMES_FACT,
     TEMPERATURES_FACT,
     USERS_FACT,
-    DRIVER_MEMORY,
+    DRIVER_MEMORY_FACT,
 ];
 
 /// A fact in the host metadata, which is sent again whenever it changes.
@@ -184,7 +185,7 @@ impl Gpus {
     /// The GPUs that count for `host`, without user names, or `None` if it reports nothing about GPUs.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
-        let mut gpus = Self::from_host_with_all_slots(host)?;
+        let mut gpus = Self::from_host_including_unusable(host)?;
         gpus.list.retain(|gpu| gpu.unusable.is_none_or(GpuUnusableReason::counts_toward_gpu_total));
         gpus.list.iter_mut().for_each(|gpu| gpu.user_names.clear());
         Some(gpus)
@@ -192,15 +193,15 @@ impl Gpus {
 
     /// One entry per slot of `host`, including failed cards and any user names that it shares.
     #[must_use]
-    pub fn from_host_with_all_slots(host: &HostView) -> Option<Self> {
+    pub fn from_host_including_unusable(host: &HostView) -> Option<Self> {
         Self::decode(&host.further, &host.further)
             .or_else(|| HostFlags::from_host(host).has_no_gpus.then(Self::default))
     }
 
     fn decode(report: &OptionalFacts, metadata: &OptionalFacts) -> Option<Self> {
         let mut list = models::read(metadata)?;
-        layout::read_into_gpus(metadata, &mut list);
-        driver_memory::apply(metadata, &mut list);
+        layout::decode_layout_into_gpus(metadata, &mut list);
+        driver_memory::decode_into_gpus(metadata, &mut list);
         let usage = usage::Usage::from_report(report);
         let mut next_index = [0; GpuVendor::ALL.len()];
         for (slot, gpu) in list.iter_mut().enumerate() {
@@ -208,7 +209,7 @@ impl Gpus {
             next_index[gpu.vendor as usize] += 1;
             usage.read_into_gpu(gpu);
         }
-        details::read_into_gpus(report, &mut list);
+        details::decode_details_into_gpus(report, &mut list);
         Some(Self { trouble: usage.fault, list })
     }
 
@@ -241,7 +242,7 @@ impl Gpus {
 
     /// The masks of all slots and of the free slots in `facts`.
     #[must_use]
-    pub fn slot_masks(facts: &HostFacts) -> (u32, u32) {
+    pub fn all_and_free_gpu_masks(facts: &HostFacts) -> (u32, u32) {
         let slots = models::slot_count(&facts.metadata_facts).unwrap_or(0);
         let usage = usage::Usage::from_report(&facts.report_facts);
         ((1 << slots) - 1, (0..slots).filter(|slot| usage.is_reservable(*slot)).map(|slot| 1_u32 << slot).sum())
@@ -249,7 +250,7 @@ impl Gpus {
 
     /// The number of requests queued at `host`, or `None` if it does not report one.
     #[must_use]
-    pub fn queue_len(host: &HostView) -> Option<u8> {
+    pub fn queued_request_count(host: &HostView) -> Option<u8> {
         let reported = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
         reported.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))
     }
@@ -257,7 +258,7 @@ impl Gpus {
     /// Describes a driver problem or failed cards at `host`: the conditions that fail the GPU health check.
     #[must_use]
     pub fn failure_message(host: &HostView) -> Option<String> {
-        let gpus = Self::from_host_with_all_slots(host)?;
+        let gpus = Self::from_host_including_unusable(host)?;
         gpus.trouble
             .map(|trouble| trouble.as_str().to_owned())
             .or_else(|| gpus.describe_unusable(GpuUnusableReason::Failed))
@@ -266,7 +267,7 @@ impl Gpus {
     /// Describes everything that keeps GPUs of `host` out of use and needs an administrator.
     #[must_use]
     pub fn problems(host: &HostView) -> Vec<String> {
-        let without_instances = Self::from_host_with_all_slots(host)
+        let without_instances = Self::from_host_including_unusable(host)
             .and_then(|gpus| gpus.describe_unusable(GpuUnusableReason::NoMigInstances));
         [Self::failure_message(host), without_instances, Self::omitted_gpus_message(host)]
             .into_iter()
@@ -277,7 +278,7 @@ impl Gpus {
     /// Describes the GPUs of `host` that got no slot, if there are any.
     #[must_use]
     pub fn omitted_gpus_message(host: &HostView) -> Option<String> {
-        let count = layout::omitted(&host.further);
+        let count = layout::omitted_gpu_count(&host.further);
         (count > 0).then(|| format!("{count} more not listed (the limit is {GPUS_MAX} GPUs per host)"))
     }
 

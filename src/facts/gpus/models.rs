@@ -7,12 +7,12 @@ use super::{GPUS_MAX, Gpu, GpuVendor};
 use crate::model::OptionalFacts;
 
 pub(super) const SHORT_NAMES_FACT_NUMBER: u32 = 23;
-pub(super) const EXACT_NAMES_FACT_NUMBER: u32 = 31;
+pub(super) const FULL_NAMES_FACT_NUMBER: u32 = 31;
 
-const SHORT_BYTES_MAX: usize = 56;
+const SHORT_NAMES_BYTES_MAX: usize = 56;
 
 /// Enough for 16 instances of seven different MIG profiles.
-const EXACT_BYTES_MAX: usize = 136;
+const FULL_NAMES_BYTES_MAX: usize = 136;
 
 /// An entry of either fact is a tag byte, MiB (4 bytes), the name's length, and then the name.
 const ENTRY_HEADER_LEN: usize = 6;
@@ -33,15 +33,15 @@ const VENDOR_PREFIXES: [(&str, GpuVendor); 5] = [
 pub(super) struct Model {
     name: String,
     /// Zero if unknown.
-    mib: u32,
+    memory_mib: u32,
 }
 
 impl Model {
     /// The model of `gpu`, with any marker that its name lacks.
     fn from_gpu(gpu: &Gpu) -> Self {
         let name = gpu.model.bytes().filter(is_printable).take(NAME_LEN_MAX).map(char::from).collect();
-        let mib = gpu.memory_total_bytes.and_then(|bytes| u32::try_from(bytes >> 20).ok()).unwrap_or(0);
-        Self { name, mib }.with_vendor_and_mig_markers(gpu.vendor, gpu.mig)
+        let memory_mib = gpu.memory_total_bytes.and_then(|bytes| u32::try_from(bytes >> 20).ok()).unwrap_or(0);
+        Self { name, memory_mib }.with_vendor_and_mig_markers(gpu.vendor, gpu.mig)
     }
 
     fn with_vendor_and_mig_markers(mut self, vendor: GpuVendor, mig: bool) -> Self {
@@ -78,7 +78,7 @@ impl Model {
     /// A description that overstates neither of two models of one vendor.
     fn merged(&self, other: &Self) -> Self {
         let name = self.name[..common_prefix_len(&self.name, &other.name)].to_owned();
-        Self { name, mib: self.mib.min(other.mib) }
+        Self { name, memory_mib: self.memory_mib.min(other.memory_mib) }
             .with_vendor_and_mig_markers(self.vendor(), self.is_mig() || other.is_mig())
     }
 }
@@ -93,26 +93,28 @@ fn common_prefix_len(a: &str, b: &str) -> usize {
 
 pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
     let models: Vec<Model> = gpus.iter().map(Model::from_gpu).collect();
-    let (short, exact) = (write_short_names(&models), write_exact_names(&models));
+    let (short, full_names) = (write_short_names(&models), write_full_names(&models));
     metadata.put(SHORT_NAMES_FACT_NUMBER, &short);
-    if read_short_names(&short) != Some(models) && exact.len() <= EXACT_BYTES_MAX {
-        metadata.put(EXACT_NAMES_FACT_NUMBER, &exact);
+    if read_short_names(&short) != Some(models) && full_names.len() <= FULL_NAMES_BYTES_MAX {
+        metadata.put(FULL_NAMES_FACT_NUMBER, &full_names);
     }
 }
 
 /// One GPU per slot, with the vendor and MIG flag that its name implies.
 pub(super) fn read(metadata: &OptionalFacts) -> Option<Vec<Gpu>> {
     let short = read_short_names(metadata.get(SHORT_NAMES_FACT_NUMBER)?)?;
-    let exact =
-        metadata.get(EXACT_NAMES_FACT_NUMBER).and_then(read_exact_names).filter(|exact| exact.len() == short.len());
+    let full_names = metadata
+        .get(FULL_NAMES_FACT_NUMBER)
+        .and_then(read_full_names)
+        .filter(|full_names| full_names.len() == short.len());
     let gpu = |model: Model| Gpu {
         vendor: model.vendor(),
         mig: model.is_mig(),
-        memory_total_bytes: (model.mib > 0).then_some(u64::from(model.mib) << 20),
+        memory_total_bytes: (model.memory_mib > 0).then_some(u64::from(model.memory_mib) << 20),
         model: model.name,
         ..Gpu::default()
     };
-    Some(exact.unwrap_or(short).into_iter().map(gpu).collect())
+    Some(full_names.unwrap_or(short).into_iter().map(gpu).collect())
 }
 
 pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
@@ -126,9 +128,9 @@ pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
 /// One entry per run of equal models, tagged with the length of the run.
 fn write_short_names(models: &[Model]) -> Vec<u8> {
     let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
-    while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_BYTES_MAX {
+    while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {
         let mergeable = (1..runs.len()).filter(|index| runs[index - 1].1.vendor() == runs[*index].1.vendor());
-        match mergeable.min_by_key(|index| runs[index - 1].1.mib.abs_diff(runs[*index].1.mib)) {
+        match mergeable.min_by_key(|index| runs[index - 1].1.memory_mib.abs_diff(runs[*index].1.memory_mib)) {
             Some(index) => {
                 let (count, model) = runs.remove(index);
                 runs[index - 1] = (runs[index - 1].0 + count, runs[index - 1].1.merged(&model));
@@ -137,11 +139,11 @@ fn write_short_names(models: &[Model]) -> Vec<u8> {
             None => drop(runs.pop()),
         }
     }
-    while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.name.len()).sum::<usize>() > SHORT_BYTES_MAX {
+    while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.name.len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {
         let longest = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.min_name_len());
         longest.expect("an empty list fits").1.shorten();
     }
-    runs.iter().flat_map(|(count, model)| write_entry(*count, model.mib, &model.name)).collect()
+    runs.iter().flat_map(|(count, model)| write_entry(*count, model.memory_mib, &model.name)).collect()
 }
 
 pub(super) fn read_short_names(mut bytes: &[u8]) -> Option<Vec<Model>> {
@@ -158,7 +160,7 @@ pub(super) fn read_short_names(mut bytes: &[u8]) -> Option<Vec<Model>> {
 
 /// The slot count, an entry number per slot, and one entry per distinct model. The tag is the length of the prefix
 /// that the name shares with the previous one, which is not repeated.
-fn write_exact_names(models: &[Model]) -> Vec<u8> {
+fn write_full_names(models: &[Model]) -> Vec<u8> {
     let mut distinct: Vec<&Model> = Vec::new();
     let mut bytes = vec![models.len() as u8];
     for model in models {
@@ -170,32 +172,35 @@ fn write_exact_names(models: &[Model]) -> Vec<u8> {
     }
     let mut previous = "";
     for model in distinct {
-        let shared = common_prefix_len(previous, &model.name);
-        bytes.extend(write_entry(shared, model.mib, &model.name[shared..]));
+        let shared_prefix_len = common_prefix_len(previous, &model.name);
+        bytes.extend(write_entry(shared_prefix_len, model.memory_mib, &model.name[shared_prefix_len..]));
         previous = &model.name;
     }
     bytes
 }
 
-pub(super) fn read_exact_names(bytes: &[u8]) -> Option<Vec<Model>> {
+pub(super) fn read_full_names(bytes: &[u8]) -> Option<Vec<Model>> {
     let (slots, rest) = bytes.split_first().filter(|(slots, _)| usize::from(**slots) <= GPUS_MAX)?;
     let (numbers, mut rest) = rest.split_at_checked(usize::from(*slots))?;
     let mut distinct: Vec<Model> = Vec::new();
     while !rest.is_empty() {
-        let (shared, mut model) = read_entry(&mut rest)?;
-        model.name.insert_str(0, distinct.last().map_or("", |last| &last.name).get(..shared)?);
+        let (shared_prefix_len, mut model) = read_entry(&mut rest)?;
+        model.name.insert_str(0, distinct.last().map_or("", |last| &last.name).get(..shared_prefix_len)?);
         distinct.push(model);
     }
     numbers.iter().map(|number| distinct.get(usize::from(*number)).cloned()).collect()
 }
 
-fn write_entry(tag: usize, mib: u32, name: &str) -> Vec<u8> {
-    [&[tag as u8], &mib.to_be_bytes()[..], &[name.len() as u8], name.as_bytes()].concat()
+fn write_entry(tag: usize, memory_mib: u32, name: &str) -> Vec<u8> {
+    [&[tag as u8], &memory_mib.to_be_bytes()[..], &[name.len() as u8], name.as_bytes()].concat()
 }
 
 fn read_entry(bytes: &mut &[u8]) -> Option<(usize, Model)> {
     let (&[tag, a, b, c, d, len], rest) = bytes.split_first_chunk::<ENTRY_HEADER_LEN>()?;
     let (name, rest) = rest.split_at_checked(len.into()).filter(|(name, _)| name.iter().all(is_printable))?;
     *bytes = rest;
-    Some((tag.into(), Model { name: str::from_utf8(name).ok()?.to_owned(), mib: u32::from_be_bytes([a, b, c, d]) }))
+    Some((
+        tag.into(),
+        Model { name: str::from_utf8(name).ok()?.to_owned(), memory_mib: u32::from_be_bytes([a, b, c, d]) },
+    ))
 }

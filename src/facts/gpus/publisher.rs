@@ -25,7 +25,7 @@ pub struct GpuReservation {
 /// Tracks when each slot entered its current state.
 #[derive(Clone, Debug, Default)]
 pub struct GpuPublisher {
-    states: Vec<(GpuState, Timestamp)>,
+    state_and_start_times: Vec<(GpuState, Timestamp)>,
 }
 
 impl GpuPublisher {
@@ -33,7 +33,7 @@ impl GpuPublisher {
     ///
     /// Call this after all other facts are set. An oversized report would not be sent at all, so durations,
     /// temperatures and user names get only the room that is left.
-    pub fn publish(
+    pub fn add_reservations_to_facts(
         &mut self,
         now: Timestamp,
         facts: &mut HostFacts,
@@ -41,11 +41,11 @@ impl GpuPublisher {
         queue_len: usize,
     ) {
         let mut gpus = Gpus::decode(&facts.report_facts, &facts.metadata_facts).unwrap_or_default().list;
-        self.states.resize(gpus.len(), (GpuState::Unknown, now));
+        self.state_and_start_times.resize(gpus.len(), (GpuState::Unknown, now));
         if gpus.is_empty() {
             return;
         }
-        for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.states) {
+        for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.state_and_start_times) {
             let reservation = reservations.iter().find(|reservation| reservation.gpus & (1 << gpu.slot) != 0);
             gpu.reserved = reservation.is_some();
             gpu.user_names.extend(reservation.and_then(|reservation| reservation.user.clone()));
@@ -59,7 +59,10 @@ impl GpuPublisher {
         let report = &mut facts.report_facts;
         usage::mark_reserved(&gpus, report);
         details::write_status(&gpus, queue_len, report);
-        details::write_durations(self.states.iter().map(|(_, since)| now.since(*since).as_secs()), report);
+        details::write_durations(
+            self.state_and_start_times.iter().map(|(_, since)| now.since(*since).as_secs()),
+            report,
+        );
         report.remove(details::USERS_FACT_NUMBER);
         for optional in [details::DURATIONS_FACT_NUMBER, details::TEMPERATURES_FACT_NUMBER, details::STATUS_FACT_NUMBER]
         {

@@ -117,11 +117,12 @@ impl GpuRequest {
     /// Whether `host` has enough matching GPUs of one vendor, or `None` if that depends on unknown values.
     #[must_use]
     pub fn is_satisfiable_on(&self, host: &HostView) -> Option<bool> {
-        let gpus = Gpus::from_host_with_all_slots(host)?.list;
-        let verdict = |gpu: &Gpu| if self.includes_busy { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
+        let gpus = Gpus::from_host_including_unusable(host)?.list;
+        let is_usable =
+            |gpu: &Gpu| if self.includes_busy { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
         let has_enough = |if_unknown: bool| {
-            let masks = masks_by_vendor(&gpus, |gpu| verdict(gpu).unwrap_or(if_unknown));
-            masks.iter().any(|mask| self.has_enough_slots(*mask))
+            let masks = masks_by_vendor(&gpus, |gpu| is_usable(gpu).unwrap_or(if_unknown));
+            masks.iter().any(|mask| self.has_enough_gpus(*mask))
         };
         if has_enough(false) { Some(true) } else { (!has_enough(true)).then_some(false) }
     }
@@ -134,16 +135,16 @@ impl GpuRequest {
 
     /// The mask of the matching slots of `host`. All belong to one vendor, because a job cannot mix vendors.
     #[must_use]
-    pub fn slot_mask(&self, host: &HostView) -> u32 {
-        let gpus = Gpus::from_host_with_all_slots(host).unwrap_or_default().list;
+    pub fn matching_gpu_mask(&self, host: &HostView) -> u32 {
+        let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;
         let is_ready = |gpu: &Gpu| self.can_use_now(gpu) == Some(true);
         // A free GPU that is short of memory must not be asked for: the host would grant it at once.
-        let is_awaited =
+        let is_worth_waiting_for =
             |gpu: &Gpu| self.includes_busy && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
         let ready = masks_by_vendor(&gpus, is_ready);
-        let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_awaited(gpu));
+        let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_worth_waiting_for(gpu));
         let best = ready.into_iter().zip(matching).min_by_key(|(ready, matching)| {
-            (!self.has_enough_slots(*ready), self.count.saturating_sub(matching.count_ones() as usize))
+            (!self.has_enough_gpus(*ready), self.count.saturating_sub(matching.count_ones() as usize))
         });
         best.map_or(0, |(_, matching)| matching)
     }
@@ -168,7 +169,7 @@ impl GpuRequest {
         matches!(&self.kind, GpuKind::Model(pattern) if !matches_model(pattern, instance.vendor, card))
     }
 
-    fn has_enough_slots(&self, mask: u32) -> bool {
+    fn has_enough_gpus(&self, mask: u32) -> bool {
         mask.count_ones() as usize >= self.count
     }
 
@@ -229,7 +230,7 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
 #[must_use]
 pub fn gpu_inventory<'a>(hosts: impl IntoIterator<Item = &'a HostView>) -> String {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    let gpus = hosts.into_iter().filter_map(Gpus::from_host_with_all_slots).flat_map(|gpus| gpus.list);
+    let gpus = hosts.into_iter().filter_map(Gpus::from_host_including_unusable).flat_map(|gpus| gpus.list);
     for gpu in gpus.filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated)) {
         let size = gpu.nominal_memory_bytes().map(|bytes| format!("{}G", bytes >> 30));
         let notes: Vec<&str> = size.as_deref().into_iter().chain(gpu.unusable.map(GpuUnusableReason::as_str)).collect();

@@ -9,11 +9,11 @@ pub(super) const FACT_NUMBER: u32 = 19;
 const USER_COUNT_MASK: u8 = 0x07;
 const ASLEEP_BIT: u8 = 0x08;
 const FREE_BIT: u8 = 0x10;
-const TAKEN_BIT: u8 = 0x20;
-const CLOSED_BIT: u8 = 0x40;
+const NOT_FREE_BIT: u8 = 0x20;
+const REJECTS_NEW_PROCESSES_BIT: u8 = 0x40;
 
 /// Memory use is a fraction with this denominator.
-const MEMORY_STEPS: u64 = 254;
+const MEMORY_FRACTION_DENOMINATOR: u64 = 254;
 const UNKNOWN_VALUE: u8 = u8::MAX;
 
 /// A validated view of the fact.
@@ -41,35 +41,37 @@ impl<'a> Usage<'a> {
 
     pub fn is_free(self, slot: usize) -> Option<bool> {
         let [flags, _, _] = unpack_entry(self.entries, slot)?;
-        (flags & (FREE_BIT | TAKEN_BIT) != 0).then_some(flags & FREE_BIT != 0)
+        (flags & (FREE_BIT | NOT_FREE_BIT) != 0).then_some(flags & FREE_BIT != 0)
     }
 
     pub fn is_reservable(self, slot: usize) -> bool {
-        unpack_entry(self.entries, slot).is_some_and(|[flags, _, _]| flags & (FREE_BIT | CLOSED_BIT) == FREE_BIT)
+        unpack_entry(self.entries, slot)
+            .is_some_and(|[flags, _, _]| flags & (FREE_BIT | REJECTS_NEW_PROCESSES_BIT) == FREE_BIT)
     }
 
     /// Fills in a GPU whose slot and total memory are set.
     pub fn read_into_gpu(self, gpu: &mut Gpu) {
         let Some([flags, memory, utilization]) = unpack_entry(self.entries, gpu.slot) else { return };
-        let unused = MEMORY_STEPS.checked_sub(memory.into());
-        gpu.memory_free_bytes = gpu.memory_total_bytes.zip(unused).map(|(total, unused)| total * unused / MEMORY_STEPS);
+        let unused = MEMORY_FRACTION_DENOMINATOR.checked_sub(memory.into());
+        gpu.memory_free_bytes =
+            gpu.memory_total_bytes.zip(unused).map(|(total, unused)| total * unused / MEMORY_FRACTION_DENOMINATOR);
         gpu.utilization_percent = (utilization != UNKNOWN_VALUE).then_some(utilization);
         gpu.users = Some(flags & USER_COUNT_MASK).filter(|users| *users != USER_COUNT_MASK);
         gpu.free = self.is_free(gpu.slot);
         gpu.asleep = flags & ASLEEP_BIT != 0;
-        gpu.closed = flags & CLOSED_BIT != 0;
+        gpu.closed = flags & REJECTS_NEW_PROCESSES_BIT != 0;
     }
 }
 
 pub(super) fn write(fault: Option<DriverFault>, gpus: &[Gpu], report: &mut OptionalFacts) {
     match fault {
-        None => put_entries(&pack_entries(gpus.iter().map(encode_entry)), report),
+        None => store_usage_entries(&pack_entries(gpus.iter().map(encode_entry)), report),
         Some(DriverFault::Stuck) => report.put(FACT_NUMBER, &[1]),
         Some(DriverFault::NeedsReboot) => report.put(FACT_NUMBER, &[2]),
     }
 }
 
-fn put_entries(entries: &[u8], report: &mut OptionalFacts) {
+fn store_usage_entries(entries: &[u8], report: &mut OptionalFacts) {
     report.put(FACT_NUMBER, &[&[0], entries].concat());
 }
 
@@ -78,36 +80,40 @@ fn encode_entry(gpu: &Gpu) -> [u8; 3] {
     let flags = gpu.users.map_or(USER_COUNT_MASK, |users| users.min(USER_COUNT_MASK - 1))
         | flag(gpu.asleep, ASLEEP_BIT)
         | flag(gpu.free == Some(true), FREE_BIT)
-        | flag(gpu.free == Some(false), TAKEN_BIT)
-        | flag(gpu.closed, CLOSED_BIT);
+        | flag(gpu.free == Some(false), NOT_FREE_BIT)
+        | flag(gpu.closed, REJECTS_NEW_PROCESSES_BIT);
     let used = gpu.memory_total_bytes.zip(gpu.memory_free_bytes).map_or(UNKNOWN_VALUE, |(total, free)| {
         // Rounded up, so that free memory is never overstated.
-        total.saturating_sub(free).saturating_mul(MEMORY_STEPS).div_ceil(total.max(1)).min(MEMORY_STEPS) as u8
+        total
+            .saturating_sub(free)
+            .saturating_mul(MEMORY_FRACTION_DENOMINATOR)
+            .div_ceil(total.max(1))
+            .min(MEMORY_FRACTION_DENOMINATOR) as u8
     });
     [flags, used, gpu.utilization_percent.map_or(UNKNOWN_VALUE, |percent| percent.min(100))]
 }
 
 /// Marks the reserved GPUs of `list` as taken.
 pub(super) fn mark_reserved(gpus: &[Gpu], report: &mut OptionalFacts) {
-    map_flags(
+    update_gpu_flags(
         gpus.len(),
         report,
-        |slot, flags| if gpus[slot].reserved { (flags & !FREE_BIT) | TAKEN_BIT } else { flags },
+        |slot, flags| if gpus[slot].reserved { (flags & !FREE_BIT) | NOT_FREE_BIT } else { flags },
     );
 }
 
 pub(super) fn hide_user_counts(report: &mut OptionalFacts) {
-    map_flags(GPUS_MAX, report, |_, flags| flags | USER_COUNT_MASK);
+    update_gpu_flags(GPUS_MAX, report, |_, flags| flags | USER_COUNT_MASK);
 }
 
 /// Edits the flags in place, because decoding and encoding again would round the memory twice.
-fn map_flags(slots: usize, report: &mut OptionalFacts, map: impl Fn(usize, u8) -> u8) {
+fn update_gpu_flags(slots: usize, report: &mut OptionalFacts, map: impl Fn(usize, u8) -> u8) {
     let usage = Usage::from_report(report);
     let entries = pack_entries((0..slots).filter_map(|slot| {
         let [flags, memory, utilization] = unpack_entry(usage.entries, slot)?;
         Some([map(slot, flags), memory, utilization])
     }));
     if !entries.is_empty() {
-        put_entries(&entries, report);
+        store_usage_entries(&entries, report);
     }
 }

@@ -44,7 +44,7 @@ impl DaemonLocator {
     }
 
     /// Returns a connection to the daemon, and its view of its own host.
-    pub fn find(&self) -> Result<(Client, HostView), FindDaemonError> {
+    pub fn find_and_connect(&self) -> Result<(Client, HostView), FindDaemonError> {
         let environment = Environment::of_process();
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let connect = |daemon: DaemonSelector| Client::connect(&daemon, &environment);
@@ -67,7 +67,8 @@ impl DaemonLocator {
 /// The client sockets in this user's runtime directories and in the directory of the caller's socket.
 fn candidate_sockets(caller_socket: Option<&str>, environment: &Environment) -> impl Iterator<Item = PathBuf> {
     let uid = privileges::current_uid();
-    let RuntimeDirs { session, detached, system } = RuntimeDirs::for_user(environment, uid);
+    let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, system } =
+        RuntimeDirs::for_user(environment, uid);
     // Without pam_systemd, an ssh session has no XDG_RUNTIME_DIR.
     let session = session.unwrap_or_else(|| format!("/run/user/{uid}/peermon").into());
     let caller_dir = caller_socket.and_then(|socket| Path::new(socket).parent()).map(Path::to_owned);

@@ -15,17 +15,17 @@ use super::find_daemon::DaemonLocator;
 use super::ticket::ReservationTicket;
 
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
-pub(super) const GREETING: &str = "peermon-supervisor-1";
+pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
 
-/// The version of this build's frames. Version 1 has neither [`JobSpec::version`] nor [`Report::Version`], and each side
+/// The version of this build's frames. Version 1 has neither [`JobSpec::version`] nor [`SupervisorMessage::Version`], and each side
 /// sends later additions only to a peer that has announced them.
-pub(crate) const VERSION: u8 = 2;
+pub(crate) const PROTOCOL_VERSION: u8 = 2;
 
 /// Both sides send a frame at least this often.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of unacknowledged input frames. The supervisor buffers them, so unread input never delays a signal or heartbeat.
-pub(super) const INPUT_WINDOW_CHUNKS: usize = 16;
+pub(super) const UNACKED_INPUT_CHUNKS_MAX: usize = 16;
 
 /// Bytes of input or output in one frame.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -45,8 +45,8 @@ pub(crate) struct JobSpec {
     /// Time from the first signal to `KILL`.
     pub grace: Duration,
     pub nice: u8,
-    pub role: Role,
-    /// The caller's [`VERSION`]. This and the following fields are ignored by supervisors of version 1.
+    pub role: JobRole,
+    /// The caller's [`PROTOCOL_VERSION`]. This and the following fields are ignored by supervisors of version 1.
     #[serde(default)]
     pub version: u8,
     #[serde(default)]
@@ -92,7 +92,7 @@ pub(crate) struct WindowSize {
 
 /// The job's part in the caller's request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Role {
+pub(crate) enum JobRole {
     Single,
     /// One of several copies that start together, on the host with this address.
     Rank {
@@ -108,14 +108,14 @@ pub(crate) enum Role {
 
 /// Why a worker is withdrawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum WithdrawalReason {
+pub(crate) enum WorkerStopReason {
     Console,
     Drained,
     Scaled,
     Shutdown,
 }
 
-impl WithdrawalReason {
+impl WorkerStopReason {
     /// The name in JSON events and `PEERMON_REASON`.
     pub fn name(self) -> &'static str {
         match self {
@@ -153,7 +153,7 @@ pub(super) enum ControlMessage {
 
 /// From the supervisor.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Report {
+pub(super) enum SupervisorMessage {
     Heartbeat,
     /// The job can take one more input frame.
     WantInput,
@@ -165,7 +165,7 @@ pub(super) enum Report {
     /// The supervisor awaits [`ControlMessage::Start`]; in version 1, only that of a rank. The first rank offers a free port.
     Ready(Option<u16>),
     Started,
-    Leaving(WithdrawalReason),
+    Leaving(WorkerStopReason),
     Ended(JobEnd),
 }
 
@@ -179,7 +179,7 @@ pub(crate) enum JobEnd {
     /// The host's daemon did not answer or hold the GPUs, but another attempt may succeed. Since version 2.
     NotReserved(String),
     /// The worker was not started, because it would have been withdrawn at once.
-    Declined(WithdrawalReason),
+    Declined(WorkerStopReason),
     NotFound,
     NotExecutable(String),
 }
@@ -224,10 +224,10 @@ mod tests {
 
     #[test]
     fn frame_reader_rejects_plain_text_and_truncated_frames() {
-        let (report, mut frame) = (Report::Stdout(ByteBuf::from(vec![0xff; CHUNK_BYTES])), Vec::new());
+        let (report, mut frame) = (SupervisorMessage::Stdout(ByteBuf::from(vec![0xff; CHUNK_BYTES])), Vec::new());
         write(&mut frame, &report).unwrap();
-        assert_eq!(read::<Report>(&frame[..]).unwrap(), report);
-        assert!(read::<Report>(&frame[..100]).is_err());
-        assert_eq!(read::<Report>(&b"You have mail."[..]).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert_eq!(read::<SupervisorMessage>(&frame[..]).unwrap(), report);
+        assert!(read::<SupervisorMessage>(&frame[..100]).is_err());
+        assert_eq!(read::<SupervisorMessage>(&b"You have mail."[..]).unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 }

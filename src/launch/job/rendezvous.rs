@@ -43,7 +43,7 @@ pub(super) fn reserve_port(address: IpAddr) -> io::Result<(TcpListener, u16)> {
 }
 
 /// Completes the address of rank 0, and copies it to torchrun's variables.
-pub(super) fn set_port(command: &mut Command, port: u16) {
+pub(super) fn set_master_port_env(command: &mut Command, port: u16) {
     if command_env_value(command, "MASTER_PORT").is_none() {
         command.env("MASTER_PORT", port.to_string());
     }
@@ -54,7 +54,7 @@ pub(super) fn set_port(command: &mut Command, port: u16) {
 }
 
 /// Gives a job on one host a free port, because PyTorch's default of 29500 would collide with other jobs there.
-pub(super) fn set_default_port(command: &mut Command) -> io::Result<()> {
+pub(super) fn set_default_master_port(command: &mut Command) -> io::Result<()> {
     let port = match job_env_value(command, "PET_MASTER_PORT").or_else(|| job_env_value(command, "MASTER_PORT")) {
         Some(port) => port,
         // Ranks that were started as separate jobs meet at the default port.
@@ -81,7 +81,7 @@ fn has_explicit_master_address(command: &Command) -> bool {
 }
 
 /// Points gloo and NCCL to the interface that has `address`, unless the caller or this host has chosen one.
-pub(super) fn set_interface(command: &mut Command, address: IpAddr, warn: impl Fn(&str)) {
+pub(super) fn set_network_interface_env(command: &mut Command, address: IpAddr, warn: impl Fn(&str)) {
     let is_match = |local: IpAddr| local == address || local.is_loopback() && address.is_loopback();
     let local = addresses::local_addresses().into_iter().find(|local| is_match(local.address));
     // Without the `=`, NCCL takes eth1 as a prefix that also matches eth10.

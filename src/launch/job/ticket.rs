@@ -6,7 +6,7 @@ use super::find_daemon::DaemonLocator;
 use crate::client::DaemonSelector;
 use crate::launch::reserve::GrantedReservation;
 use crate::model::NodeId;
-use crate::model::reservation::Hold;
+use crate::model::reservation::HoldReservationRequest;
 
 /// Describes a grant to the target host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ impl ReservationTicket {
     /// Returns `None` if the grant includes no GPUs.
     pub fn new(
         host: NodeId,
-        GrantedReservation { claim, devices }: GrantedReservation,
+        GrantedReservation { claim, gpu_mask: devices }: GrantedReservation,
         by_uuid: bool,
         daemon: &DaemonSelector,
     ) -> Option<Self> {
@@ -40,8 +40,15 @@ impl ReservationTicket {
     }
 
     /// The request of a job that has not started yet.
-    pub(super) fn hold_request(&self) -> Hold {
+    pub(super) fn hold_request(&self) -> HoldReservationRequest {
         let Self { request, acceptable_gpus, count, .. } = *self;
-        Hold { host: self.daemon.host(), request, acceptable_gpus, count, running_on: 0, age_seconds: 0 }
+        HoldReservationRequest {
+            host: self.daemon.host(),
+            request,
+            acceptable_gpus,
+            count,
+            running_on: 0,
+            age_seconds: 0,
+        }
     }
 }

@@ -3,11 +3,11 @@
 use std::thread;
 use std::time::Duration;
 
-use super::{GrantedReservation, ReservationRequester, SelectionRound};
+use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, HostTable};
-use crate::model::reservation::lowest_bits;
+use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, ClaimAnswer, HostView, NodeId};
 use crate::os::clock;
 use crate::scheduler::placement::RankedHost;
@@ -23,7 +23,7 @@ impl ReservationRequester {
         let seems_free =
             |host: &&HostView| self.gpus.as_ref().is_none_or(|request| request.is_satisfiable_on(host) == Some(true));
         let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(seems_free);
-        let shortlist = self.waiter.shortlist(busy.iter().map(|host| host.id).collect());
+        let shortlist = self.waiter.choose_hosts_to_queue_at(busy.iter().map(|host| host.id).collect());
         hosts.extend(busy.into_iter().filter(|host| shortlist.contains(&host.id)));
         hosts
     }
@@ -35,14 +35,16 @@ impl ReservationRequester {
         host: &HostView,
         console: &Console,
     ) -> Option<GrantedReservation> {
-        let matching_slots =
-            self.gpus.as_ref().map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().slot_mask(host));
+        let matching_slot_mask = self
+            .gpus
+            .as_ref()
+            .map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().matching_gpu_mask(host));
         let (claim, mut poll_interval) =
-            (self.waiter.build_claim(clock::now(), host.id, matching_slots), POLL_INTERVAL_MIN);
+            (self.waiter.build_claim(clock::now(), host.id, matching_slot_mask), POLL_INTERVAL_MIN);
         loop {
-            let answer = self.send(client, host.id, claim);
+            let answer = self.send_claim(client, host.id, claim);
             match self.waiter.interpret_answer(clock::now(), host.id, answer) {
-                Some(ClaimOutcome::Granted(devices)) => return Some(GrantedReservation { claim, devices }),
+                Some(ClaimOutcome::Granted(devices)) => return Some(GrantedReservation { claim, gpu_mask: devices }),
                 Some(ClaimOutcome::Unreserved) => return self.grant_without_reservation(host, claim, console),
                 Some(ClaimOutcome::Blocked(_)) => return None,
                 None if self.connection_error.is_some() => return None,
@@ -53,16 +55,16 @@ impl ReservationRequester {
     }
 
     /// Returns grants and leaves the queues at the selected hosts.
-    pub fn cancel(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
-        for (host, claim) in self.waiter.cancel(false, is_selected) {
-            self.send(client, host, claim);
+    pub fn cancel_claims(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+        for (host, claim) in self.waiter.cancel_claims(false, is_selected) {
+            self.send_claim(client, host, claim);
         }
     }
 
     /// Returns the grants of the selected hosts, but keeps the request's positions in their queues.
     pub fn release_keeping_queue_position(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
-        for (host, claim) in self.waiter.cancel(self.wait_limit != WaitLimit::None, is_selected) {
-            self.send(client, host, claim);
+        for (host, claim) in self.waiter.cancel_claims(self.wait_limit != WaitLimit::None, is_selected) {
+            self.send_claim(client, host, claim);
         }
     }
 
@@ -102,37 +104,37 @@ impl ReservationRequester {
     ///
     /// They could still take a part each in every round. Under contention they therefore ask in the same order, and stop
     /// as soon as the remaining hosts are too few.
-    pub fn reserve_all(
+    pub fn reserve_enough_hosts_or_none(
         &mut self,
-        SelectionRound { client, table, ranking, .. }: &mut SelectionRound<'_>,
-        is_enough: impl Fn(&[RankedHost<'_>]) -> bool,
+        HostSelectionRound { client, table, ranking, .. }: &mut HostSelectionRound<'_>,
+        has_enough_hosts: impl Fn(&[RankedHost<'_>]) -> bool,
         console: &Console,
     ) -> Result<Vec<(NodeId, GrantedReservation)>, Failure> {
         let (mut reserved, mut grants) = (Vec::<RankedHost<'_>>::new(), Vec::new());
         let ranked = |host: &HostView| ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied();
         let mut hosts: Vec<_> =
             self.order_candidates(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
-        if self.is_contended {
+        if self.got_too_few_hosts {
             hosts.sort_by_key(|ranked| ranked.host.id);
         }
         let mut remaining = &hosts[..];
         while let [next, rest @ ..] = remaining {
             remaining = rest;
             let Some(grant) = self.request_reservation(client, next.host, console) else {
-                if self.is_contended && !is_enough(&[&reserved[..], remaining].concat()) {
+                if self.got_too_few_hosts && !has_enough_hosts(&[&reserved[..], remaining].concat()) {
                     break;
                 }
                 continue;
             };
             grants.push((next.host.id, grant));
             reserved.push(*next);
-            if is_enough(&reserved) {
+            if has_enough_hosts(&reserved) {
                 self.release_keeping_queue_position(client, |host| grants.iter().all(|(id, _)| *id != host));
                 return Ok(grants);
             }
         }
         if !reserved.is_empty() {
-            self.is_contended = true;
+            self.got_too_few_hosts = true;
             self.waiter.extend_answer_timeout();
         }
         let is_unused = |host| reserved.iter().chain(remaining).any(|ranked| ranked.host.id == host);
@@ -140,13 +142,13 @@ impl ReservationRequester {
         Err(self.refusal_error(table))
     }
 
-    pub(super) fn send(&mut self, client: &mut Client, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
+    pub(super) fn send_claim(&mut self, client: &mut Client, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
         match &self.connection_error {
             // The first release has no reservations at all.
             Some(error) => error.is_from_older_daemon().then_some(ClaimAnswer::Open),
             None => client.claim(host, claim).unwrap_or_else(|error| {
                 self.connection_error = Some(error);
-                self.send(client, host, claim)
+                self.send_claim(client, host, claim)
             }),
         }
     }
@@ -158,12 +160,12 @@ impl ReservationRequester {
         claim: Claim,
         console: &Console,
     ) -> Option<GrantedReservation> {
-        let devices = self.gpus.as_ref().map(|request| lowest_bits(request.slot_mask(host), claim.count));
+        let devices = self.gpus.as_ref().map(|request| lowest_set_bits(request.matching_gpu_mask(host), claim.count));
         if devices.is_some_and(|devices| devices.count_ones() < u32::from(claim.count)) {
             return None;
         }
         console
             .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
-        Some(GrantedReservation { claim, devices: devices.unwrap_or(0) })
+        Some(GrantedReservation { claim, gpu_mask: devices.unwrap_or(0) })
     }
 }

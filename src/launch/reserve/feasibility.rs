@@ -13,7 +13,7 @@ use crate::os::clock;
 use crate::scheduler::reservation::waiter::WaitLimit;
 
 /// A daemon that has run for fewer seconds may not know all hosts yet.
-const JOIN_GRACE_SECONDS: u64 = 5;
+const HOST_DISCOVERY_GRACE_SECONDS: u64 = 5;
 
 /// A host whose GPUs are unknown is assumed to match for this long, in case its sensor is starting.
 const SENSOR_STARTUP_GRACE: Duration = Duration::from_secs(15);
@@ -24,7 +24,7 @@ impl ReservationRequester {
     }
 
     /// Fails or warns, once, if no known host could ever satisfy the request.
-    pub(super) fn check_feasible(
+    pub(super) fn check_request_is_feasible(
         &mut self,
         query: &HostQuery,
         table: &HostTable,
@@ -40,10 +40,12 @@ impl ReservationRequester {
         let capable_count = candidate_hosts().filter(|host| self.has_requested_gpus(host) == Some(true)).count();
         self.is_feasibility_known = capable_count >= self.host_count;
         let will_wait = self.wait_limit != WaitLimit::None;
-        let awaits_sensor = self.gpus.is_some()
+        let awaits_gpu_metrics = self.gpus.is_some()
             && clock::now().since(self.started) < SENSOR_STARTUP_GRACE
             && candidate_hosts().any(|host| Gpus::from_host(host).is_none());
-        if self.is_feasibility_known || will_wait && (table.up_seconds < JOIN_GRACE_SECONDS || awaits_sensor) {
+        if self.is_feasibility_known
+            || will_wait && (table.up_seconds < HOST_DISCOVERY_GRACE_SECONDS || awaits_gpu_metrics)
+        {
             return Ok(());
         }
         self.is_feasibility_known = true;

@@ -1,6 +1,6 @@
 //! The reservation loop of `run`, `workers`, `smarterSSH` and `--wait`.
 //!
-//! [`ReservationRequester::acquire`] repeats a [`SelectionRound`] until it succeeds: it fetches and ranks the hosts, lets the caller claim some,
+//! [`ReservationRequester::retry_until_hosts_acquired`] repeats a [`HostSelectionRound`] until it succeeds: it fetches and ranks the hosts, lets the caller claim some,
 //! reports progress and sleeps. `claims` talks to the hosts, and `feasibility` rejects a request that can never succeed.
 
 mod claims;
@@ -26,9 +26,9 @@ use crate::scheduler::reservation::waiter::{BlockReason, WaitLimit, Waiter};
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a job waits for a daemon that does not answer at first. It covers a hang that the service's watchdog ends.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
+const DAEMON_RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 /// The same if nothing shows that a daemon is installed or was running.
-const FIRST_START_TIMEOUT: Duration = Duration::from_secs(10);
+const DAEMON_FIRST_START_TIMEOUT: Duration = Duration::from_secs(10);
 const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Converts the value of `--wait [TIME]`.
@@ -59,11 +59,11 @@ pub(crate) enum ReservationPurpose {
 pub(crate) struct GrantedReservation {
     pub claim: Claim,
     /// One bit per GPU.
-    pub devices: u32,
+    pub gpu_mask: u32,
 }
 
 /// One attempt to obtain hosts.
-pub(crate) struct SelectionRound<'a> {
+pub(crate) struct HostSelectionRound<'a> {
     pub client: &'a mut Client,
     pub table: &'a HostTable,
     pub ranking: Ranking<'a>,
@@ -86,12 +86,12 @@ pub(crate) struct ReservationRequester {
     /// Whether a round has failed for lack of an eligible host.
     has_queued: bool,
     /// Whether a round has brought some hosts, but too few.
-    is_contended: bool,
+    got_too_few_hosts: bool,
     is_feasibility_known: bool,
     /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
     connection_error: Option<ClientError>,
     subscription: Option<Subscription>,
-    last_progress: Option<(Timestamp, String)>,
+    last_progress_message: Option<(Timestamp, String)>,
     /// The grants that `wait_for_hosts` obtained.
     grants: Vec<(NodeId, GrantedReservation)>,
 }
@@ -112,11 +112,11 @@ impl ReservationRequester {
             started,
             has_waited: false,
             has_queued: false,
-            is_contended: false,
+            got_too_few_hosts: false,
             is_feasibility_known: false,
             connection_error: None,
             subscription: None,
-            last_progress: None,
+            last_progress_message: None,
             grants: Vec::new(),
         }
     }
@@ -134,7 +134,12 @@ impl ReservationRequester {
     pub fn next_requester(&mut self) -> Self {
         self.subscription = None;
         let fresh = Self::new(self.gpus.as_ref(), self.wait_limit, self.purpose);
-        Self { has_waited: true, is_feasibility_known: true, last_progress: self.last_progress.take(), ..fresh }
+        Self {
+            has_waited: true,
+            is_feasibility_known: true,
+            last_progress_message: self.last_progress_message.take(),
+            ..fresh
+        }
     }
 
     /// Whether a host has to agree before the work starts.
@@ -163,17 +168,17 @@ impl ReservationRequester {
 
     /// Calls `attempt` with a new ranking until it succeeds, fails permanently or the wait limit is reached. Also returns the
     /// last round's table, which predates its grants.
-    pub fn acquire<T>(
+    pub fn retry_until_hosts_acquired<T>(
         &mut self,
         query: &HostQuery,
         console: &Console,
-        mut attempt: impl FnMut(&mut Self, &mut SelectionRound<'_>) -> Result<T, Failure>,
+        mut attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
     ) -> Result<(T, HostTableReply), Failure> {
         // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
         let query = query.clone().including_busy_gpus();
         loop {
-            let HostTableReply { mut client, table, .. } = self.begin_round(&query, console)?;
-            let mut round = SelectionRound {
+            let HostTableReply { mut client, table, .. } = self.begin_selection_round(&query, console)?;
+            let mut round = HostSelectionRound {
                 client: &mut client,
                 table: &table,
                 ranking: query.rank(&table),
@@ -181,30 +186,30 @@ impl ReservationRequester {
             };
             match attempt(self, &mut round) {
                 Ok(value) => return Ok((value, HostTableReply { client, table, warnings: Vec::new() })),
-                Err(failure) => self.end_round(&query, &mut round, failure, console)?,
+                Err(failure) => self.end_failed_selection_round(&query, &mut round, failure, console)?,
             }
         }
     }
 
     /// Starts a round by fetching the table. Once waiting has begun, it outlasts a restart of the daemon.
-    fn begin_round(&mut self, query: &HostQuery, console: &Console) -> Result<HostTableReply, Failure> {
+    fn begin_selection_round(&mut self, query: &HostQuery, console: &Console) -> Result<HostTableReply, Failure> {
         self.connection_error = None;
         let reply = loop {
             if !self.has_waited {
                 break self.fetch_first_table(query, console, || query.fetch_and_print_warnings(console))?;
             }
-            match query.fetch() {
+            match query.fetch_host_table() {
                 Ok(reply) => break reply,
                 // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
                 Err(failure) => self.wait_for_next_round(query, failure, console)?,
             }
         };
-        self.check_feasible(query, &reply.table, console).map(|()| reply)
+        self.check_request_is_feasible(query, &reply.table, console).map(|()| reply)
     }
 
     /// Checks that the daemon answers `query`, and waits for it as the first round would.
     pub fn await_daemon(&mut self, query: &HostQuery, console: &Console) -> Result<(), Failure> {
-        self.fetch_first_table(query, console, || query.fetch()).map(drop)
+        self.fetch_first_table(query, console, || query.fetch_host_table()).map(drop)
     }
 
     fn fetch_first_table(
@@ -228,8 +233,8 @@ impl ReservationRequester {
     }
 
     fn restart_timeout(&self, query: &HostQuery) -> Duration {
-        let is_expected = query.daemon.appears_installed(&query.settings.environment);
-        let timeout = if is_expected { RESTART_TIMEOUT } else { FIRST_START_TIMEOUT };
+        let is_daemon_installed = query.daemon.appears_installed(&query.settings.environment);
+        let timeout = if is_daemon_installed { DAEMON_RESTART_TIMEOUT } else { DAEMON_FIRST_START_TIMEOUT };
         match (self.purpose, self.wait_limit) {
             (ReservationPurpose::Job | ReservationPurpose::Worker, WaitLimit::Forever) => timeout,
             (ReservationPurpose::Job, WaitLimit::For(limit)) => limit.min(timeout),
@@ -240,19 +245,19 @@ impl ReservationRequester {
     /// Prints why the request is waiting, if the reason has changed.
     fn report_progress(&mut self, reason: String, console: &Console) {
         let now = clock::now();
-        if self.last_progress.as_ref().is_none_or(|(reported_at, last_reason)| {
+        if self.last_progress_message.as_ref().is_none_or(|(reported_at, last_reason)| {
             *last_reason != reason && now.since(*reported_at) >= PROGRESS_INTERVAL
         }) {
             console.info(format_args!("waiting: {reason}"));
-            self.last_progress = Some((now, reason));
+            self.last_progress_message = Some((now, reason));
         }
     }
 
     /// Ends a round that failed with `failure`. Sleeps until the next round, or returns the error if there will be none.
-    fn end_round(
+    fn end_failed_selection_round(
         &mut self,
         query: &HostQuery,
-        SelectionRound { client, ranking, are_hosts_unreachable, .. }: &mut SelectionRound<'_>,
+        HostSelectionRound { client, ranking, are_hosts_unreachable, .. }: &mut HostSelectionRound<'_>,
         failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
@@ -260,15 +265,16 @@ impl ReservationRequester {
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_queued |= lacks_hosts;
         if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
-            let filtered_out = ranking.filtered_out().filter(|host| self.has_requested_gpus(host) == Some(true));
-            for host in self.waiter.shortlist(filtered_out.map(|host| host.id).collect()) {
+            let filtered_out =
+                ranking.hosts_excluded_by_filters().filter(|host| self.has_requested_gpus(host) == Some(true));
+            for host in self.waiter.choose_hosts_to_queue_at(filtered_out.map(|host| host.id).collect()) {
                 let claim = self.waiter.build_claim(clock::now(), host, 0);
                 // The first call may only collect the previous round's answer.
-                self.send(client, host, claim).and_then(|_| self.send(client, host, claim));
+                self.send_claim(client, host, claim).and_then(|_| self.send_claim(client, host, claim));
             }
         }
         let result = if is_retryable { self.wait_for_next_round(query, failure, console) } else { Err(failure) };
-        result.inspect_err(|_| self.cancel(client, |_| true))
+        result.inspect_err(|_| self.cancel_claims(client, |_| true))
     }
 
     /// Waits until at least `host_count` hosts have agreed and `missing_cpus` returns zero, and limits `query` to them.
@@ -281,8 +287,8 @@ impl ReservationRequester {
         console: &Console,
     ) -> Result<HostTableReply, Failure> {
         let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
-        let is_enough = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
-        let (grants, reply) = self.acquire(query, console, |reserver, round| {
+        let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
+        let (grants, reply) = self.retry_until_hosts_acquired(query, console, |reserver, round| {
             query.require_requested_host_count(&round.ranking, round.table, host_count)?;
             if let shortfall @ 1.. = missing_cpus(&round.ranking.eligible) {
                 let requested = missing_cpus(&[]);
@@ -290,7 +296,7 @@ impl ReservationRequester {
                 let hint = "run with --explain and without --wait to see why";
                 return Err(Failure::new(Exit::NoEligibleHost, message, hint));
             }
-            reserver.reserve_all(round, is_enough, console)
+            reserver.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
         })?;
         *query = query.clone().including_busy_gpus();
         query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
@@ -301,13 +307,13 @@ impl ReservationRequester {
     /// The slot mask of the GPUs that [`Self::wait_for_hosts`] reserved on `host`.
     pub fn granted_gpus(&self, host: NodeId) -> u32 {
         let grant = self.grants.iter().find(|(id, _)| *id == host && self.gpus.is_some());
-        grant.map_or(0, |(_, grant)| grant.devices)
+        grant.map_or(0, |(_, grant)| grant.gpu_mask)
     }
 
     /// Sleeps until the next round or a wake-up, or returns `failure` if the time is up.
     fn wait_for_next_round(&mut self, query: &HostQuery, failure: Failure, console: &Console) -> Result<(), Failure> {
         let now = clock::now();
-        let is_brief =
+        let is_wait_likely_brief =
             matches!(self.waiter.most_promising_host(), Some((BlockReason::Settling | BlockReason::Silent, _)))
                 && now.since(self.started) < PROGRESS_INTERVAL;
         let Some(delay) = self.waiter.end_round(now) else {
@@ -315,7 +321,7 @@ impl ReservationRequester {
             return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });
         };
         self.has_waited = true;
-        if !is_brief && self.wait_limit != WaitLimit::None {
+        if !is_wait_likely_brief && self.wait_limit != WaitLimit::None {
             self.report_progress(failure.message, console);
         }
         let open = || Subscription::open(&query.daemon, &query.settings.environment, self.topic).ok();

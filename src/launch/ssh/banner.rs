@@ -35,9 +35,9 @@ pub(crate) fn first_host_with_ssh_banner(
             |index| target(tried + index),
             |partial_results| report_retry(rest, partial_results, console),
         );
-        let may_recover =
+        let should_retry_only_host =
             hosts.len() == 1 && matches!(outcome.results[0], ProbeResult::Refused | ProbeResult::TimedOut);
-        if may_recover && start.elapsed() < RETRY_TIMEOUT {
+        if should_retry_only_host && start.elapsed() < RETRY_TIMEOUT {
             thread::sleep(RETRY_INTERVAL);
             continue;
         }

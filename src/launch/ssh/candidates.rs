@@ -21,7 +21,7 @@ const MAX_REPORTED_HOSTS: usize = 8;
 
 /// Excludes hosts that do not match `[ssh] names`: a host chooses its own name, and ssh applies settings by name.
 /// Reports excluded hosts that ranked first.
-pub(crate) fn keep_trusted_names(query: &HostQuery, ranking: &mut Ranking<'_>, console: Option<&Console>) {
+pub(crate) fn exclude_untrusted_host_names(query: &HostQuery, ranking: &mut Ranking<'_>, console: Option<&Console>) {
     let Some(names) = &query.settings.files.ssh.names else { return };
     let is_trusted = |host: &HostView| names.iter().any(|pattern| pattern.matches(&host.name));
     let skipped = ranking.eligible.iter().take_while(|ranked| !is_trusted(ranked.host)).count();
@@ -37,12 +37,12 @@ pub(crate) fn select_candidates<'a>(
     query: &HostQuery,
     table: &HostTable,
     ranking: &Ranking<'a>,
-    num: Option<Count>,
+    max_candidates: Option<Count>,
 ) -> Result<Vec<&'a HostView>, Failure> {
     let count = |Count(count)| count as usize;
-    query.check_enough_hosts(ranking, table, num.map(count))?;
-    let default_count = || (ranking.tie_count(query.policy()) + EXTRA_CANDIDATES).min(MAX_CANDIDATES);
-    Ok(ranking.best(num.or(query.settings.files.ssh.tries).map_or_else(default_count, count)))
+    query.check_enough_hosts(ranking, table, max_candidates.map(count))?;
+    let default_count = || (ranking.count_tied_for_best(query.policy()) + EXTRA_CANDIDATES).min(MAX_CANDIDATES);
+    Ok(ranking.best(max_candidates.or(query.settings.files.ssh.tries).map_or_else(default_count, count)))
 }
 
 /// Whether the settings allow probing.
@@ -97,21 +97,23 @@ impl ProbeResults<'_> {
         if skipped > MAX_REPORTED_HOSTS {
             console.info(format_args!("skipped {} more", skipped - MAX_REPORTED_HOSTS));
         }
-        chosen.ok_or_else(|| self.failure())
+        chosen.ok_or_else(|| self.no_answer_failure())
     }
 
     /// The error to report if no host answered.
-    pub fn failure(&self) -> Failure {
+    pub fn no_answer_failure(&self) -> Failure {
         let mut ports: Vec<u16> = self.ports.iter().copied().filter(|port| *port != 0).collect();
         ports.sort_unstable();
         ports.dedup();
-        let tried = match ports[..] {
+        let tried_ports_text = match ports[..] {
             [port] => format!("port {port}"),
             _ => format!("ports {}", ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ")),
         };
         let message = match self.candidates {
-            [host] => format!("{} does not accept ssh connections (tried {tried})", host.name),
-            hosts => format!("none of the {} best hosts accepts ssh connections (tried {tried})", hosts.len()),
+            [host] => format!("{} does not accept ssh connections (tried {tried_ports_text})", host.name),
+            hosts => {
+                format!("none of the {} best hosts accepts ssh connections (tried {tried_ports_text})", hosts.len())
+            }
         };
         let was_closed = self.results.iter().any(|result| matches!(result, ProbeResult::Closed(_)));
         let hint = if was_closed {

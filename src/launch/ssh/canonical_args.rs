@@ -6,7 +6,7 @@ use crate::model::parse::size;
 
 /// The arguments that make another process choose in the same way. Sticky hosts are stored under their hash, so a
 /// change of spelling would move users to other hosts.
-pub(crate) fn build(choose: &ChooseArgs, daemon: &DaemonSelector) -> Vec<String> {
+pub(crate) fn host_selection_args(choose: &ChooseArgs, daemon: &DaemonSelector) -> Vec<String> {
     let ChooseArgs {
         cpu,
         mem,

@@ -21,12 +21,12 @@ pub(crate) struct LoginSettings {
     pub options: SshOptions,
     pub user: Option<String>,
     /// Whether the destination is a name or an address.
-    pub naming: HostNamingMode,
+    pub host_naming: HostNamingMode,
 }
 
 impl LoginSettings {
     pub fn new(settings: &LoadedSettings, options: SshOptions) -> Self {
-        Self { program: program(settings), options, user: None, naming: HostNamingMode::Names }
+        Self { program: program(settings), options, user: None, host_naming: HostNamingMode::Names }
     }
 }
 
@@ -56,17 +56,18 @@ pub(crate) fn passthrough_args(options: &SshOptions) -> Vec<OsString> {
     ];
     args.extend(switches.iter().filter(|(_, is_set)| *is_set).map(|(switch, _)| OsString::from(switch)));
     args.extend((0..options.terminal).map(|_| OsString::from("-t")));
-    let single_valued = [("-l", &options.login), ("-J", &options.jump), ("-F", &options.config), ("-E", &options.log)];
-    for (option, value) in single_valued {
+    let single_value_options =
+        [("-l", &options.login), ("-J", &options.jump), ("-F", &options.config), ("-E", &options.log)];
+    for (option, value) in single_value_options {
         args.extend(value.iter().flat_map(|value| [option.into(), value.clone()]));
     }
-    let repeatable = [
+    let repeatable_options = [
         ("-o", &options.options),
         ("-L", &options.local_forwards),
         ("-R", &options.remote_forwards),
         ("-D", &options.dynamic_forwards),
     ];
-    for (option, values) in repeatable {
+    for (option, values) in repeatable_options {
         args.extend(values.iter().flat_map(|value| [option.into(), value.clone()]));
     }
     args.extend(options.others.iter().cloned());
@@ -114,7 +115,7 @@ impl SshCommand {
         EffectiveConfig::from_command(Command::new(&self.0[0]).arg("-G").args(&self.0[1..]))
     }
 
-    pub fn into_process(self) -> Command {
+    pub fn into_std_command(self) -> Command {
         let mut args = self.0.into_iter();
         let mut process = Command::new(args.next().unwrap_or_default());
         process.args(args);

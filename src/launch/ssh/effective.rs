@@ -18,7 +18,7 @@ pub(crate) struct EffectiveConfig {
     /// `HostName`
     pub hostname: Option<String>,
     /// `HostKeyAlias`
-    pub key_alias: Option<String>,
+    pub host_key_alias: Option<String>,
     /// `User`
     pub user: Option<String>,
     /// `RemoteCommand`
@@ -34,7 +34,7 @@ pub(crate) struct EffectiveConfig {
     /// `TCPKeepAlive`
     pub keep_alive: bool,
     /// The keywords of the sensitive forwardings that are enabled.
-    pub forwardings: Vec<&'static str>,
+    pub sensitive_forwardings: Vec<&'static str>,
     /// Why ssh must open the connection itself, which rules out a probe.
     pub no_probe_reason: Option<String>,
     /// Whether ssh will use a running ControlMaster.
@@ -42,11 +42,11 @@ pub(crate) struct EffectiveConfig {
     /// Whether ssh would share its connection without `ControlPersist`, and so serve other sessions itself.
     pub is_foreground_master: bool,
     /// `UserKnownHostsFile` and `GlobalKnownHostsFile`
-    pub known_hosts: Vec<PathBuf>,
+    pub known_hosts_files: Vec<PathBuf>,
     /// The first `UserKnownHostsFile`, to which ssh adds keys.
-    pub user_known_hosts: Option<PathBuf>,
+    pub user_known_hosts_file: Option<PathBuf>,
     /// `RevokedHostKeys`
-    pub revoked_keys: Option<String>,
+    pub revoked_keys_file: Option<String>,
 }
 
 /// `AddressFamily`
@@ -123,7 +123,7 @@ impl EffectiveConfig {
         };
         Self {
             hostname: value("hostname").map(str::to_owned),
-            key_alias: value("hostkeyalias").map(str::to_owned),
+            host_key_alias: value("hostkeyalias").map(str::to_owned),
             user: value("user").map(str::to_owned),
             remote_command: value("remotecommand").map(str::to_owned),
             is_quiet: matches!(value("loglevel"), Some("QUIET" | "SILENT" | "FATAL")),
@@ -131,7 +131,7 @@ impl EffectiveConfig {
             port: port.unwrap_or(SSH_PORT),
             family,
             keep_alive: value("tcpkeepalive") != Some("no"),
-            forwardings: SENSITIVE_FORWARDINGS
+            sensitive_forwardings: SENSITIVE_FORWARDINGS
                 .into_iter()
                 .filter(|keyword| is_on(&keyword.to_ascii_lowercase()))
                 .collect(),
@@ -140,13 +140,13 @@ impl EffectiveConfig {
             is_foreground_master: is_set("controlpath")
                 && value("controlmaster").is_some_and(|value| !matches!(value, "no" | "false"))
                 && !is_on("controlpersist"),
-            known_hosts: ["userknownhostsfile", "globalknownhostsfile"]
+            known_hosts_files: ["userknownhostsfile", "globalknownhostsfile"]
                 .into_iter()
                 .filter_map(value)
                 .flat_map(split_paths)
                 .collect(),
-            user_known_hosts: value("userknownhostsfile").and_then(|list| split_paths(list).into_iter().next()),
-            revoked_keys: value("revokedhostkeys").map(str::to_owned),
+            user_known_hosts_file: value("userknownhostsfile").and_then(|list| split_paths(list).into_iter().next()),
+            revoked_keys_file: value("revokedhostkeys").map(str::to_owned),
         }
     }
 }
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn detects_settings_that_prevent_probing() {
+    fn detects_ssh_settings_that_prevent_port_probing() {
         for (setting, name) in [("bindaddress 10.0.0.9", "BindAddress"), ("bindinterface ib0", "BindInterface")] {
             assert_parsed_config(setting, 22, Some(&format!("{name} requires ssh to connect by itself")));
         }
@@ -196,14 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn reads_destination_and_forwardings() {
+    fn parses_destination_and_forwardings_from_ssh_config() {
         let output = "hostname 10.0.0.7\nhostkeyalias node7\naddressfamily inet6\ntcpkeepalive no\n";
         let effective = EffectiveConfig::parse(output);
         assert_eq!(effective.hostname.as_deref(), Some("10.0.0.7"));
-        assert_eq!(effective.key_alias.as_deref(), Some("node7"));
+        assert_eq!(effective.host_key_alias.as_deref(), Some("node7"));
         assert_eq!((effective.family, effective.keep_alive), (AddressFamily::V6, false));
-        assert!(effective.forwardings.is_empty());
-        let forwardings_of = |text: &str| EffectiveConfig::parse(text).forwardings;
+        assert!(effective.sensitive_forwardings.is_empty());
+        let forwardings_of = |text: &str| EffectiveConfig::parse(text).sensitive_forwardings;
         assert_eq!(forwardings_of("forwardagent yes\nforwardx11 no\n"), ["ForwardAgent"]);
         assert_eq!(forwardings_of("forwardagent /run/agent\nforwardx11 yes\n"), ["ForwardAgent", "ForwardX11"]);
         let defaults = EffectiveConfig::parse("addressfamily any\n");

@@ -12,7 +12,8 @@ pub(crate) fn report_disabled_forwardings(
     console: &Console,
 ) {
     let args = passthrough_args(&login.options);
-    let is_requested = |keyword: &str| args.iter().filter_map(|arg| arg.to_str()).any(|arg| sets(arg, keyword));
+    let is_requested =
+        |keyword: &str| args.iter().filter_map(|arg| arg.to_str()).any(|arg| arg_sets_option(arg, keyword));
     let disabled: Vec<&str> = keywords.iter().copied().filter(|keyword| !is_requested(keyword)).collect();
     if !disabled.is_empty() {
         console.info(format_args!(
@@ -24,7 +25,7 @@ pub(crate) fn report_disabled_forwardings(
 }
 
 /// Whether an argument of ssh sets the option `keyword`.
-fn sets(arg: &str, keyword: &str) -> bool {
+fn arg_sets_option(arg: &str, keyword: &str) -> bool {
     let name = match arg {
         "-A" => "ForwardAgent",
         "-X" | "-Y" => "ForwardX11",

@@ -31,28 +31,28 @@ const MAX_OUTPUT_BYTES: u64 = 1 << 10;
 const DEFAULT_SHELL: &str = "/bin/sh";
 
 /// A channel for passing one connection to ssh.
-pub(crate) struct SocketHandover {
-    sender: handover::ConnectionKeeperHandle,
-    launcher_shell: Child,
+pub(crate) struct SshSocketPasser {
+    helper: handover::SocketPassingHelper,
+    helper_parent_shell: Child,
     program: String,
 }
 
-impl SocketHandover {
+impl SshSocketPasser {
     /// Starts the helper, or returns why a handover is not possible.
-    pub fn prepare() -> Result<Self, String> {
-        let program = proxy_safe_executable().ok_or("peermon's path cannot be used in a ProxyCommand")?;
+    pub fn start_if_supported() -> Result<Self, String> {
+        let program = executable_for_proxy_command().ok_or("peermon's path cannot be used in a ProxyCommand")?;
         let shell =
             PathBuf::from(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or(DEFAULT_SHELL.into()));
         if !is_shell_silent(&shell, &program) {
             return Err(format!("{} prints output at startup", shell.display()));
         }
-        Self::start(program).map_err(|error| format!("cannot pass a connection to ssh ({error})"))
+        Self::spawn_helper(program).map_err(|error| format!("cannot pass a connection to ssh ({error})"))
     }
 
-    fn start(program: String) -> io::Result<Self> {
-        let (sender, listener) = handover::ConnectionKeeperHandle::new()?;
+    fn spawn_helper(program: String) -> io::Result<Self> {
+        let (helper, listener) = handover::SocketPassingHelper::new()?;
         // The shell exits at once, so the helper is not a child of ssh. Its own process group shields it from Ctrl-C.
-        let launcher_shell = Command::new(DEFAULT_SHELL)
+        let helper_parent_shell = Command::new(DEFAULT_SHELL)
             .args(["-c", "\"$0\" ssh-config keep &", &program])
             .stdin(Stdio::null())
             .stdout(Stdio::from(listener))
@@ -60,23 +60,23 @@ impl SocketHandover {
             .current_dir("/")
             .process_group(0)
             .spawn()?;
-        Ok(Self { sender, launcher_shell, program })
+        Ok(Self { helper, helper_parent_shell, program })
     }
 
     /// Passes `connection` to the helper and returns the ssh options that fetch it.
     pub fn send_connection(self, connection: &TcpStream, keep_alive: bool) -> io::Result<[(&'static str, String); 2]> {
         connection.set_nonblocking(false)?;
         SockRef::from(connection).set_keepalive(keep_alive)?;
-        self.sender.send_connection(connection.as_fd())?;
-        let command = format!("'{}' ssh-config take {} %h %p", self.program, self.sender.name);
+        self.helper.send_connection(connection.as_fd())?;
+        let command = format!("'{}' ssh-config take {} %h %p", self.program, self.helper.name);
         Ok([("ProxyCommand", command), ("ProxyUseFdpass", "yes".to_owned())])
     }
 }
 
-impl Drop for SocketHandover {
+impl Drop for SshSocketPasser {
     /// Reaps the shell, which ssh would leave as a zombie.
     fn drop(&mut self) {
-        let _ = self.launcher_shell.wait();
+        let _ = self.helper_parent_shell.wait();
     }
 }
 
@@ -84,12 +84,13 @@ impl Drop for SocketHandover {
 pub(crate) fn peermon_executable() -> Option<PathBuf> {
     let program = env::current_exe().ok()?;
     // A copy named smarterSSH accepts none, but is installed next to `peermon`.
-    let is_alias = program.file_stem().is_some_and(|name| name.eq_ignore_ascii_case("smarterSSH"));
-    Some(if is_alias { program.with_file_name("peermon") } else { program }).filter(|program| program.exists())
+    let is_named_smarter_ssh = program.file_stem().is_some_and(|name| name.eq_ignore_ascii_case("smarterSSH"));
+    Some(if is_named_smarter_ssh { program.with_file_name("peermon") } else { program })
+        .filter(|program| program.exists())
 }
 
 /// The same path, if it is safe inside a ProxyCommand.
-fn proxy_safe_executable() -> Option<String> {
+fn executable_for_proxy_command() -> Option<String> {
     Some(ssh_safe_path(&peermon_executable()?).ok()?.to_owned())
 }
 
@@ -138,16 +139,16 @@ fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
 }
 
 /// `peermon ssh-config keep`: keeps a connection open until ssh takes it.
-pub(crate) fn run_socket_keeper() -> Result<Exit, Failure> {
+pub(crate) fn run_socket_passing_helper() -> Result<Exit, Failure> {
     // There is no stderr here. After a failure, `take` opens a new connection.
-    let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::run_connection_keeper);
+    let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::hold_connection_until_taken);
     Ok(if result.is_ok() { Exit::Success } else { Exit::Failed })
 }
 
 /// `peermon ssh-config take`: passes the named connection, or a new one, to ssh.
 pub(crate) fn pass_socket_to_ssh(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
     let ssh = io::stdout();
-    if handover::forward_from_keeper(name, ssh.as_fd()).is_ok() {
+    if handover::forward_connection_from_helper(name, ssh.as_fd()).is_ok() {
         return Ok(Exit::Success);
     }
     let result =

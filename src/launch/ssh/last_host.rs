@@ -15,7 +15,7 @@ fn state_file(environment: &Environment) -> Option<PathBuf> {
 }
 
 /// A failure to write affects only `--back`, so it does not stop the login.
-pub(crate) fn remember(environment: &Environment, host: &HostView) {
+pub(crate) fn save_last_host(environment: &Environment, host: &HostView) {
     if let Some(file) = state_file(environment) {
         let _ = atomic_file::create_parent_dirs(&file)
             .and_then(|()| atomic_file::write_unsynced(&file, host.name.as_str()));
@@ -23,16 +23,20 @@ pub(crate) fn remember(environment: &Environment, host: &HostView) {
 }
 
 /// Returns the last host if it is up, however busy it is.
-pub(crate) fn find<'a>(environment: &Environment, table: &'a HostTable) -> Result<&'a HostView, Failure> {
+pub(crate) fn find_last_host<'a>(environment: &Environment, table: &'a HostTable) -> Result<&'a HostView, Failure> {
     let contents = state_file(environment).and_then(|file| fs::read_to_string(file).ok());
     let Some(name) = contents.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()) else {
         return Err(Failure::new(Exit::Usage, "no previous host is recorded", "omit --back to use the best host"));
     };
-    find_if_up(&name, "your previous host", table)
+    find_host_if_up(&name, "your previous host", table)
 }
 
 /// Returns the named host if it is up.
-pub(crate) fn find_if_up<'a>(name: &str, description: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
+pub(crate) fn find_host_if_up<'a>(
+    name: &str,
+    description: &str,
+    table: &'a HostTable,
+) -> Result<&'a HostView, Failure> {
     let host = table.hosts.iter().find(|host| host.name.as_str() == name);
     host.filter(|host| host.state.is_available()).ok_or_else(|| {
         let state = host.map_or_else(|| "no longer known".to_owned(), |host| host.state.as_str().to_owned());

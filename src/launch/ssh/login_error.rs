@@ -76,10 +76,10 @@ impl LoginError {
 
     /// Names the cause and the remedy. `could_prompt` says whether ssh was allowed to ask the user.
     pub fn hint(&self, host: &str, could_prompt: bool) -> String {
-        let prepare = "run 'peermon ssh-config prepare'";
+        let prepare_hint = "run 'peermon ssh-config prepare'";
         match self {
             Self::UnknownHostKey => {
-                format!("the host key of {host} is not known; {prepare} once to record all hosts' keys")
+                format!("the host key of {host} is not known; {prepare_hint} once to record all hosts' keys")
             }
             Self::ChangedHostKey => {
                 format!("the host key of {host} has changed; ask the administrator, then run 'ssh-keygen -R {host}'")
@@ -91,10 +91,10 @@ impl LoginError {
             }
             Self::Denied if !could_prompt => {
                 format!(
-                    "ssh cannot ask for a password here, so it needs a key or an agent; {prepare} to check all hosts"
+                    "ssh cannot ask for a password here, so it needs a key or an agent; {prepare_hint} to check all hosts"
                 )
             }
-            Self::Denied => format!("{host} refused the login; {prepare} to check all hosts"),
+            Self::Denied => format!("{host} refused the login; {prepare_hint} to check all hosts"),
             Self::Network(_) | Self::Closed | Self::Other => format!("check that 'ssh {host} true' works"),
         }
     }

@@ -12,8 +12,8 @@ const EXECUTABLE_LOCATIONS: &str = concat!(
 );
 
 /// A script that runs `attempt` with `$peermon` set to each possible location. `attempt` must `exec` if it succeeds.
-pub(crate) fn for_each_executable(attempt: &str) -> String {
-    format!("for peermon in {EXECUTABLE_LOCATIONS}; do {attempt}; done")
+pub(crate) fn script_trying_each_executable(attempt_script: &str) -> String {
+    format!("for peermon in {EXECUTABLE_LOCATIONS}; do {attempt_script}; done")
 }
 
 /// Runs `script` in `/bin/sh`. The arguments become `$0`, `$1` and so on, to be decoded with `printf %b`.

@@ -28,7 +28,7 @@ pub(crate) struct Route {
     /// Whether the name resolves to the host, or the ssh configuration maps it.
     pub is_name_verified: bool,
     /// The forwardings configured for a host whose name could not be verified.
-    pub forwardings: Vec<&'static str>,
+    pub unverified_host_forwardings: Vec<&'static str>,
     /// The addresses to probe, or why ssh must connect by itself.
     pub probe_addresses: Result<Vec<IpAddr>, String>,
 }
@@ -38,20 +38,20 @@ impl Route {
     /// the name as host key alias.
     pub fn resolve(login: &LoginSettings, host: &HostView) -> Self {
         let name = host.name.as_str();
-        if login.naming == HostNamingMode::Addresses {
+        if login.host_naming == HostNamingMode::Addresses {
             return Self::by_address(login, host);
         }
         let lookup = PendingNameLookups::start([name]);
         let effective = EffectiveConfig::for_destination(
             &login.program,
             &passthrough_args(&login.options),
-            &with_user(login, name),
+            &destination_with_user(login, name),
         );
         match effective.hostname.clone().filter(|hostname| !hostname.eq_ignore_ascii_case(name)) {
             Some(hostname) => {
-                let literal = hostname.parse().ok().map(|address: IpAddr| vec![address.to_canonical()]);
-                let addresses =
-                    literal.unwrap_or_else(|| PendingNameLookups::start([hostname]).addresses(LOOKUP_TIMEOUT));
+                let literal_addresses = hostname.parse().ok().map(|address: IpAddr| vec![address.to_canonical()]);
+                let addresses = literal_addresses
+                    .unwrap_or_else(|| PendingNameLookups::start([hostname]).addresses(LOOKUP_TIMEOUT));
                 Self::from_config(login, name, effective, addresses)
             }
             None => Self::by_name(login, host, effective, lookup.addresses(LOOKUP_TIMEOUT)),
@@ -62,22 +62,25 @@ impl Route {
     pub fn without_probing(login: &LoginSettings, host: &HostView) -> Self {
         let name = host.name.as_str();
         let is_advertised = |address: &IpAddr| host.addresses.contains(address);
-        if login.naming == HostNamingMode::Addresses
+        if login.host_naming == HostNamingMode::Addresses
             || PendingNameLookups::start([name]).addresses(LOOKUP_TIMEOUT).iter().any(is_advertised)
         {
-            let options =
-                if login.naming == HostNamingMode::Addresses { vec!["-o".into(), key_alias(name)] } else { Vec::new() };
+            let options = if login.host_naming == HostNamingMode::Addresses {
+                vec!["-o".into(), host_key_alias_option(name)]
+            } else {
+                Vec::new()
+            };
             let destination =
-                if login.naming == HostNamingMode::Addresses { host.address.to_string() } else { name.to_owned() };
-            let destination = with_user(login, &destination);
-            let (forwardings, probe_addresses) = (Vec::new(), Ok(Vec::new()));
+                if login.host_naming == HostNamingMode::Addresses { host.address.to_string() } else { name.to_owned() };
+            let destination = destination_with_user(login, &destination);
+            let (unverified_host_forwardings, probe_addresses) = (Vec::new(), Ok(Vec::new()));
             return Self {
                 options,
                 destination,
                 port: 0,
                 keep_alive: true,
                 is_name_verified: true,
-                forwardings,
+                unverified_host_forwardings,
                 probe_addresses,
             };
         }
@@ -85,7 +88,7 @@ impl Route {
     }
 
     /// The target of the probe.
-    pub fn target(&self) -> ProbeTarget {
+    pub fn probe_target(&self) -> ProbeTarget {
         match &self.probe_addresses {
             Err(_) => ProbeTarget::SkipProbe,
             Ok(addresses) if addresses.is_empty() => ProbeTarget::Unreachable,
@@ -97,13 +100,14 @@ impl Route {
 
     fn by_address(login: &LoginSettings, host: &HostView) -> Self {
         let mut options = passthrough_args(&login.options);
-        options.extend(["-o".into(), key_alias(host.name.as_str())]);
+        options.extend(["-o".into(), host_key_alias_option(host.name.as_str())]);
         let destination = host.address.to_string();
-        let effective = EffectiveConfig::for_destination(&login.program, &options, &with_user(login, &destination));
+        let effective =
+            EffectiveConfig::for_destination(&login.program, &options, &destination_with_user(login, &destination));
         let address = address_of(host, effective.family);
         let destination = address.map_or(destination, |address| address.to_string());
         let route = Self::from_config(login, &destination, effective, address.into_iter().collect());
-        Self { options: vec!["-o".into(), key_alias(host.name.as_str())], ..route }
+        Self { options: vec!["-o".into(), host_key_alias_option(host.name.as_str())], ..route }
     }
 
     fn by_name(login: &LoginSettings, host: &HostView, effective: EffectiveConfig, resolved: Vec<IpAddr>) -> Self {
@@ -115,14 +119,14 @@ impl Route {
         let address = address_of(host, effective.family);
         let host_address = address.unwrap_or(host.address);
         let mut options = vec!["-o".into(), format!("HostName={host_address}").into()];
-        if effective.key_alias.is_none() {
-            options.extend(["-o".into(), key_alias(name)]);
+        if effective.host_key_alias.is_none() {
+            options.extend(["-o".into(), host_key_alias_option(name)]);
         }
-        let forwardings = effective.forwardings.clone();
+        let unverified_host_forwardings = effective.sensitive_forwardings.clone();
         Self {
             options,
             is_name_verified: false,
-            forwardings,
+            unverified_host_forwardings,
             ..Self::from_config(login, name, effective, address.into_iter().collect())
         }
     }
@@ -135,14 +139,14 @@ impl Route {
     ) -> Self {
         let EffectiveConfig { port, family, keep_alive, no_probe_reason, .. } = effective;
         let addresses = addresses.into_iter().filter(|address| family.contains(address)).collect();
-        let no_probe_reason = no_probe_reason.or_else(|| conflicting_option(login));
+        let no_probe_reason = no_probe_reason.or_else(|| option_that_prevents_probing(login));
         Self {
             options: Vec::new(),
-            destination: with_user(login, destination),
+            destination: destination_with_user(login, destination),
             port,
             keep_alive,
             is_name_verified: true,
-            forwardings: Vec::new(),
+            unverified_host_forwardings: Vec::new(),
             probe_addresses: no_probe_reason.map_or(Ok(addresses), Err),
         }
     }
@@ -154,7 +158,7 @@ pub(crate) fn address_of(host: &HostView, family: AddressFamily) -> Option<IpAdd
 }
 
 /// Finds options that rule out a handover: -J conflicts with ProxyCommand, and -O, -G, -Q and -V do not connect.
-fn conflicting_option(login: &LoginSettings) -> Option<String> {
+fn option_that_prevents_probing(login: &LoginSettings) -> Option<String> {
     let is_non_connecting = |arg: &OsString| {
         ["-O", "-G", "-Q", "-V"].iter().any(|option| arg.as_encoded_bytes().starts_with(option.as_bytes()))
     };
@@ -163,10 +167,10 @@ fn conflicting_option(login: &LoginSettings) -> Option<String> {
     non_connecting.map(|arg| format!("ssh {} does not connect", arg.to_string_lossy())).or(jump)
 }
 
-fn key_alias(name: &str) -> OsString {
+fn host_key_alias_option(name: &str) -> OsString {
     format!("HostKeyAlias={name}").into()
 }
 
-fn with_user(login: &LoginSettings, destination: &str) -> String {
+fn destination_with_user(login: &LoginSettings, destination: &str) -> String {
     login.user.as_ref().map_or_else(|| destination.to_owned(), |user| format!("{user}@{destination}"))
 }

@@ -14,13 +14,13 @@ use nix::sys::socket::{getsockopt, sockopt};
 use super::command::SshCommand;
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
-use crate::os::process::tool::wait_until;
+use crate::os::process::tool::wait_for_exit_until;
 
 /// Bounds a login that hangs after it has connected, for example on a home directory.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A shared connection would hide a login that fails, and the host is not trusted with any forwarding.
-const OPTIONS: [(&str, &str); 10] = [
+const UNATTENDED_SSH_OPTIONS: [(&str, &str); 10] = [
     ("BatchMode", "yes"),
     ("ControlMaster", "no"),
     ("ControlPath", "none"),
@@ -37,7 +37,7 @@ const AGENT_VAR: &str = "SSH_AUTH_SOCK";
 
 /// The state of the agent in `SSH_AUTH_SOCK`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Agent {
+pub(crate) enum SshAgentState {
     Absent,
     Gone,
     Local,
@@ -45,7 +45,7 @@ pub(crate) enum Agent {
     Forwarded,
 }
 
-impl Agent {
+impl SshAgentState {
     pub fn detect() -> Self {
         let Some(path) = env::var_os(AGENT_VAR).filter(|path| !path.is_empty()) else { return Self::Absent };
         let Ok(socket) = UnixStream::connect(path) else { return Self::Gone };
@@ -63,15 +63,15 @@ pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<
     let scratch = ScratchDir::create()?;
     // A file, because a ProxyCommand can keep a pipe open.
     let log = scratch.0.join("log");
-    let ssh = ssh.clone().with_options(&OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
-    let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&["true".into()]).into_process();
+    let ssh = ssh.clone().with_options(&UNATTENDED_SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
+    let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&["true".into()]).into_std_command();
     if !use_agent {
         command.env_remove(AGENT_VAR);
     }
     // BatchMode does not reach the ssh that connects to a jump host.
     command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?;
-    let Some(status) = wait_until(&mut child, Instant::now() + LOGIN_TIMEOUT) else {
+    let Some(status) = wait_for_exit_until(&mut child, Instant::now() + LOGIN_TIMEOUT) else {
         child.kill()?;
         child.wait()?;
         return Ok(Some(format!("the login timed out after {} s", LOGIN_TIMEOUT.as_secs())));
@@ -95,7 +95,7 @@ impl HostKey {
     /// Lets ssh record the key in a scratch file, so that the route, the name and its hashing are those of a real login.
     /// No credential is offered to the unverified host. Returns `None` if ssh does not get as far as the host.
     pub fn fetch(ssh: &SshCommand) -> io::Result<Option<Self>> {
-        let file = ssh.effective_config().user_known_hosts;
+        let file = ssh.effective_config().user_known_hosts_file;
         let file = file.ok_or_else(|| io::Error::other("the ssh configuration has no UserKnownHostsFile"))?;
         let scratch = ScratchDir::create()?;
         let path = scratch.0.join("known_hosts");
@@ -114,7 +114,7 @@ impl HostKey {
     }
 
     /// Appends the key to its file.
-    pub fn record(&self) -> io::Result<()> {
+    pub fn append_to_known_hosts(&self) -> io::Result<()> {
         atomic_file::create_parent_dirs(&self.file)?;
         let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.file)?;
         let separator = if fs::read(&self.file)?.last().is_none_or(|last| *last == b'\n') { "" } else { "\n" };

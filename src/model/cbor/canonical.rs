@@ -48,20 +48,20 @@ impl Writer {
     }
 
     /// Appends bytes that are already CBOR.
-    pub fn raw(&mut self, bytes: &[u8]) {
+    pub fn append_raw_bytes(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
     pub fn uint(&mut self, number: impl Into<u64>) {
-        self.push(Header::Positive(number.into()));
+        self.write_header(Header::Positive(number.into()));
     }
 
     pub fn bool(&mut self, value: bool) {
-        self.push(Header::Simple(if value { simple::TRUE } else { simple::FALSE }));
+        self.write_header(Header::Simple(if value { simple::TRUE } else { simple::FALSE }));
     }
 
     /// Writes a number, or null if it is unknown.
-    pub fn optional(&mut self, number: Option<impl Into<u64>>) {
+    pub fn optional_uint(&mut self, number: Option<impl Into<u64>>) {
         match number {
             Some(number) => self.uint(number),
             None => self.null(),
@@ -69,17 +69,17 @@ impl Writer {
     }
 
     pub fn null(&mut self) {
-        self.push(Header::Simple(simple::NULL));
+        self.write_header(Header::Simple(simple::NULL));
     }
 
     /// The head of an array; its elements follow.
-    pub fn array(&mut self, len: usize) {
-        self.push(Header::Array(Some(len)));
+    pub fn array_header(&mut self, len: usize) {
+        self.write_header(Header::Array(Some(len)));
     }
 
     pub fn bytes(&mut self, bytes: &[u8]) {
-        self.push(Header::Bytes(Some(bytes.len())));
-        self.raw(bytes);
+        self.write_header(Header::Bytes(Some(bytes.len())));
+        self.append_raw_bytes(bytes);
     }
 
     pub fn text(&mut self, text: &str) {
@@ -88,17 +88,17 @@ impl Writer {
 
     /// Writes several strings as one.
     pub fn text_from_parts(&mut self, parts: &[&str]) {
-        self.push(Header::Text(Some(parts.iter().map(|part| part.len()).sum())));
-        parts.iter().for_each(|part| self.raw(part.as_bytes()));
+        self.write_header(Header::Text(Some(parts.iter().map(|part| part.len()).sum())));
+        parts.iter().for_each(|part| self.append_raw_bytes(part.as_bytes()));
     }
 
     /// Writes a value through serde, as a map of its fields.
-    pub fn object(&mut self, value: &impl Serialize) {
+    pub fn serde_value(&mut self, value: &impl Serialize) {
         ciborium::into_writer(value, &mut self.bytes)
             .expect("writing to a Vec cannot fail, and all map keys are strings");
     }
 
-    fn push(&mut self, header: Header) {
+    fn write_header(&mut self, header: Header) {
         Encoder::from(&mut self.bytes).push(header).expect("writing to a Vec cannot fail");
     }
 }
@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Fails if any bytes remain.
-    pub fn finish(self) -> Result<(), CborError> {
+    pub fn expect_end(self) -> Result<(), CborError> {
         if self.rest.is_empty() { Ok(()) } else { Err(CborError::Malformed) }
     }
 
@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a number, or null if it is unknown.
-    pub fn optional<T: TryFrom<u64>>(&mut self) -> Result<Option<T>, CborError> {
+    pub fn optional_uint<T: TryFrom<u64>>(&mut self) -> Result<Option<T>, CborError> {
         if self.null() { Ok(None) } else { self.uint().map(Some) }
     }
 
@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The head of an array: how many elements follow, each at least one byte.
-    pub fn array(&mut self) -> Result<usize, CborError> {
+    pub fn array_header(&mut self) -> Result<usize, CborError> {
         match self.read_header()? {
             Header::Array(Some(len)) if len <= self.rest.len() => Ok(len),
             _ => Err(CborError::Malformed),
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
 
     /// Reads the head of an array that must have `expected` elements.
     pub fn expect_array(&mut self, expected: usize) -> Result<(), CborError> {
-        if self.array()? == expected { Ok(()) } else { Err(CborError::Malformed) }
+        if self.array_header()? == expected { Ok(()) } else { Err(CborError::Malformed) }
     }
 
     /// Reads the first `known_count` elements of an array with `read`, and skips any that newer versions have appended.
@@ -176,12 +176,12 @@ impl<'a> Reader<'a> {
         known_count: usize,
         read: impl FnOnce(&mut Self) -> Result<T, CborError>,
     ) -> Result<T, CborError> {
-        let count = self.array()?;
-        self.fields(count, known_count, read)
+        let count = self.array_header()?;
+        self.extensible_array_elements(count, known_count, read)
     }
 
     /// Does the same for an array of `count` elements whose head has been read.
-    pub fn fields<T>(
+    pub fn extensible_array_elements<T>(
         &mut self,
         count: usize,
         known_count: usize,
@@ -189,12 +189,12 @@ impl<'a> Reader<'a> {
     ) -> Result<T, CborError> {
         let extra_count = count.checked_sub(known_count).ok_or(CborError::Malformed)?;
         let value = read(self)?;
-        (0..extra_count).try_for_each(|_| self.skip())?;
+        (0..extra_count).try_for_each(|_| self.skip_item())?;
         Ok(value)
     }
 
     /// Reads a value through serde, in any encoding.
-    pub fn object<T: DeserializeOwned>(&mut self) -> Result<T, CborError> {
+    pub fn serde_value<T: DeserializeOwned>(&mut self) -> Result<T, CborError> {
         ciborium::from_reader(&mut self.rest).map_err(|error| match error {
             ciborium::de::Error::Semantic(..) => CborError::OutOfRange,
             _ => CborError::Malformed,
@@ -213,29 +213,29 @@ impl<'a> Reader<'a> {
 
     pub fn bytes(&mut self) -> Result<&'a [u8], CborError> {
         match self.read_header()? {
-            Header::Bytes(Some(len)) => self.take(len),
+            Header::Bytes(Some(len)) => self.take_bytes(len),
             _ => Err(CborError::Malformed),
         }
     }
 
     pub fn text(&mut self) -> Result<&'a str, CborError> {
         match self.read_header()? {
-            Header::Text(Some(len)) => std::str::from_utf8(self.take(len)?).map_err(|_| CborError::Malformed),
+            Header::Text(Some(len)) => std::str::from_utf8(self.take_bytes(len)?).map_err(|_| CborError::Malformed),
             _ => Err(CborError::Malformed),
         }
     }
 
     /// Returns the remaining items, which only newer versions understand.
-    pub fn remainder(&mut self) -> Result<&'a [u8], CborError> {
+    pub fn remaining_items(&mut self) -> Result<&'a [u8], CborError> {
         let remaining = self.rest;
         while !self.is_empty() {
-            self.skip()?;
+            self.skip_item()?;
         }
         Ok(remaining)
     }
 
     /// Skips one item of any canonical shape.
-    pub fn skip(&mut self) -> Result<(), CborError> {
+    pub fn skip_item(&mut self) -> Result<(), CborError> {
         self.skip_nested(NESTING_MAX)
     }
 
@@ -243,8 +243,10 @@ impl<'a> Reader<'a> {
         match self.read_header()? {
             Header::Positive(_) | Header::Negative(_) => Ok(()),
             Header::Simple(simple::FALSE | simple::TRUE | simple::NULL) => Ok(()),
-            Header::Bytes(Some(len)) => self.take(len).map(drop),
-            Header::Text(Some(len)) => std::str::from_utf8(self.take(len)?).map(drop).map_err(|_| CborError::Malformed),
+            Header::Bytes(Some(len)) => self.take_bytes(len).map(drop),
+            Header::Text(Some(len)) => {
+                std::str::from_utf8(self.take_bytes(len)?).map(drop).map_err(|_| CborError::Malformed)
+            }
             Header::Array(Some(len)) if depth > 0 => (0..len).try_for_each(|_| self.skip_nested(depth - 1)),
             Header::Array(_)
             | Header::Bytes(None)
@@ -265,11 +267,11 @@ impl<'a> Reader<'a> {
         if canonical_header_len(header) != Some(len) {
             return Err(CborError::Malformed);
         }
-        self.take(len)?;
+        self.take_bytes(len)?;
         Ok(header)
     }
 
-    fn take(&mut self, len: usize) -> Result<&'a [u8], CborError> {
+    fn take_bytes(&mut self, len: usize) -> Result<&'a [u8], CborError> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or(CborError::Malformed)?;
         self.rest = rest;
         Ok(taken)
@@ -279,7 +281,7 @@ impl<'a> Reader<'a> {
 /// The length of the shortest equivalent head, or `None` for types that are never canonical here.
 fn canonical_header_len(header: Header) -> Option<usize> {
     match header {
-        Header::Positive(number) | Header::Negative(number) => Some(number_len(number)),
+        Header::Positive(number) | Header::Negative(number) => Some(encoded_number_len(number)),
         Header::Bytes(Some(len)) | Header::Text(Some(len)) | Header::Array(Some(len)) => Some(header_len(len)),
         Header::Simple(simple::FALSE | simple::TRUE | simple::NULL) => Some(1),
         Header::Bytes(None)
@@ -295,11 +297,11 @@ fn canonical_header_len(header: Header) -> Option<usize> {
 
 /// The length of the head of a string or array of this length.
 pub(crate) fn header_len(len: usize) -> usize {
-    number_len(len as u64)
+    encoded_number_len(len as u64)
 }
 
 /// The length of a number's shortest encoding.
-fn number_len(number: u64) -> usize {
+fn encoded_number_len(number: u64) -> usize {
     match number {
         0..24 => 1,
         24..0x100 => 2,
@@ -311,13 +313,13 @@ fn number_len(number: u64) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::super::hex;
+    use super::super::decode_hex;
     use super::*;
 
     #[track_caller]
     fn assert_item_validity(text: &str, accepted: bool) {
-        let bytes = hex(text);
-        let outcome = Reader::new(&bytes).remainder();
+        let bytes = decode_hex(text);
+        let outcome = Reader::new(&bytes).remaining_items();
         assert_eq!(outcome.is_ok(), accepted, "{text}");
     }
 
@@ -357,15 +359,15 @@ mod tests {
     }
 
     #[test]
-    fn array_nesting_is_limited_to_four() {
+    fn arrays_nested_deeper_than_four_levels_are_rejected() {
         assert_item_validity("81 81 81 81 00", true);
         assert_item_validity("81 81 81 81 80", false);
         assert_item_validity(&"81".repeat(1_000), false);
     }
 
     #[test]
-    fn uint_distinguishes_overflow_from_wrong_type() {
-        let read = |text: &str| Reader::new(&hex(text)).uint::<u8>();
+    fn integer_overflow_and_wrong_type_give_different_errors() {
+        let read = |text: &str| Reader::new(&decode_hex(text)).uint::<u8>();
         assert_eq!((read("18 ff"), read("19 0100")), (Ok(255), Err(CborError::OutOfRange)));
         assert_eq!(
             (read("20"), read("f4"), read("")),

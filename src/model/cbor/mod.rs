@@ -11,7 +11,7 @@ pub(crate) use values::check_unique;
 
 /// Decodes hexadecimal digits, ignoring white space.
 #[cfg(test)]
-pub(crate) fn hex(text: &str) -> Vec<u8> {
+pub(crate) fn decode_hex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> =
         text.split_whitespace().flat_map(str::chars).map(|digit| digit.to_digit(16).unwrap()).collect();
     assert_eq!(digits.len() % 2, 0, "{text}");

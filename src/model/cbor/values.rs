@@ -30,12 +30,12 @@ impl Writer {
 
     /// A CPU count. An implausibly large one is treated as unknown.
     pub fn cores(&mut self, cores: Option<u32>) {
-        self.optional(cores.filter(|cores| *cores <= CORES_MAX));
+        self.optional_uint(cores.filter(|cores| *cores <= CORES_MAX));
     }
 
     /// An array of `KEY=VALUE` strings.
     pub fn labels(&mut self, labels: &[Label]) {
-        self.array(labels.len());
+        self.array_header(labels.len());
         for label in labels {
             self.text_from_parts(&[label.key(), "=", label.value()]);
         }
@@ -60,7 +60,7 @@ impl Reader<'_> {
 
     /// A unicast address: not unspecified, broadcast or multicast.
     pub fn address(&mut self) -> Result<IpAddr, CborError> {
-        let address = self.any_address()?;
+        let address = self.unvalidated_address()?;
         let is_broadcast = matches!(address, IpAddr::V4(v4) if v4.is_broadcast());
         if address.is_unspecified() || address.is_multicast() || is_broadcast {
             return Err(CborError::OutOfRange);
@@ -69,7 +69,7 @@ impl Reader<'_> {
     }
 
     /// Any address, since a sender can put any source address in its datagram.
-    pub fn any_address(&mut self) -> Result<IpAddr, CborError> {
+    pub fn unvalidated_address(&mut self) -> Result<IpAddr, CborError> {
         let bytes = self.bytes()?;
         let address = match (<[u8; 4]>::try_from(bytes), <[u8; 16]>::try_from(bytes)) {
             (Ok(v4), _) => IpAddr::from(v4),
@@ -86,7 +86,7 @@ impl Reader<'_> {
     }
 
     pub fn cores(&mut self) -> Result<Option<u32>, CborError> {
-        let cores = self.optional()?;
+        let cores = self.optional_uint()?;
         if cores.is_none_or(|cores| cores <= CORES_MAX) { Ok(cores) } else { Err(CborError::OutOfRange) }
     }
 
@@ -98,7 +98,7 @@ impl Reader<'_> {
         self.text()?.parse().map_err(|_| CborError::OutOfRange)
     }
 
-    pub fn software(&mut self) -> Result<Box<str>, CborError> {
+    pub fn software_version(&mut self) -> Result<Box<str>, CborError> {
         self.plain_text(SOFTWARE_MAX).map(Into::into)
     }
 
@@ -110,12 +110,12 @@ impl Reader<'_> {
     }
 
     /// An array of at most `max` values.
-    pub fn list<T>(
+    pub fn bounded_list<T>(
         &mut self,
         max: usize,
         mut read: impl FnMut(&mut Self) -> Result<T, CborError>,
     ) -> Result<Vec<T>, CborError> {
-        let count = self.array()?;
+        let count = self.array_header()?;
         if count > max {
             return Err(CborError::OutOfRange);
         }
@@ -128,12 +128,12 @@ impl Reader<'_> {
     }
 
     /// Like an array, but strictly ascending, so that a set has only one encoding.
-    pub fn set<T: Ord>(
+    pub fn sorted_set<T: Ord>(
         &mut self,
         max: usize,
         read: impl FnMut(&mut Self) -> Result<T, CborError>,
     ) -> Result<Vec<T>, CborError> {
-        let values = self.list(max, read)?;
+        let values = self.bounded_list(max, read)?;
         if values.windows(2).all(|pair| pair[0] < pair[1]) { Ok(values) } else { Err(CborError::OutOfRange) }
     }
 }

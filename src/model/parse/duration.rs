@@ -20,20 +20,20 @@ const SECONDS_MAX: f64 = 1e12;
 /// Parses a duration. A number without a unit is seconds.
 pub fn parse(text: &str) -> Result<Duration, ValueError> {
     let duration = number(text)
-        .or_else(|| sum_parts(text))
+        .or_else(|| sum_parts_in_seconds(text))
         .filter(|seconds| *seconds <= SECONDS_MAX)
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     duration.ok_or_else(|| ValueError::expected(text, "a duration (such as 30s, 10m or 1h30m)"))
 }
 
 /// Adds up the parts in seconds. Each needs a unit, because `1h30` could mean 30 minutes or 30 seconds more than an hour.
-fn sum_parts(text: &str) -> Option<f64> {
+fn sum_parts_in_seconds(text: &str) -> Option<f64> {
     let lower = text.trim().to_ascii_lowercase();
     let mut rest = lower.strip_prefix('+').unwrap_or(&lower);
     let mut seconds = 0.0;
     loop {
-        let (digits, remainder) = split_leading(rest, |char| char.is_ascii_digit() || char == '.');
-        let (unit, remainder) = split_leading(remainder, |char| char.is_ascii_alphabetic());
+        let (digits, remainder) = split_leading_chars(rest, |char| char.is_ascii_digit() || char == '.');
+        let (unit, remainder) = split_leading_chars(remainder, |char| char.is_ascii_alphabetic());
         seconds += number(digits)? * UNITS.iter().find(|(names, _)| names.contains(&unit))?.1;
         if remainder.is_empty() {
             return Some(seconds);
@@ -43,7 +43,7 @@ fn sum_parts(text: &str) -> Option<f64> {
 }
 
 /// The leading characters that satisfy `is_part`, and the rest without leading spaces.
-fn split_leading(text: &str, is_part: fn(char) -> bool) -> (&str, &str) {
+fn split_leading_chars(text: &str, is_part: fn(char) -> bool) -> (&str, &str) {
     let rest = text.trim_start_matches(is_part);
     (&text[..text.len() - rest.len()], rest.trim_start())
 }

@@ -48,7 +48,7 @@ pub fn expand(text: &str) -> Result<Vec<String>, ValueError> {
     for entry in text.split(is_separator).filter(|entry| !entry.is_empty()) {
         hosts.extend(expand_entry(entry)?);
         if hosts.len() > HOSTS_MAX {
-            return Err(too_many_hosts(text));
+            return Err(too_many_hosts_error(text));
         }
     }
     if hosts.is_empty() { Err(ValueError::from_error(&"a host list cannot be empty")) } else { Ok(hosts) }
@@ -81,7 +81,7 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
         };
         let longest = |texts: &[String]| texts.iter().map(String::len).max().unwrap_or(0);
         if names.len() * parts.len() > HOSTS_MAX {
-            return Err(too_many_hosts(entry));
+            return Err(too_many_hosts_error(entry));
         }
         if longest(&names) + longest(&parts) > ENTRY_LEN_MAX {
             return Err(ValueError::with_problem(entry, "is too long for a host name"));
@@ -106,10 +106,10 @@ impl NumberRange {
 
     /// Whether `text` is one of the numbers, with the right padding.
     pub fn contains(&self, text: &str) -> bool {
-        text.parse().is_ok_and(|number| self.values.contains(&number) && self.padded(number) == text)
+        text.parse().is_ok_and(|number| self.values.contains(&number) && self.zero_padded(number) == text)
     }
 
-    fn padded(&self, number: u64) -> String {
+    fn zero_padded(&self, number: u64) -> String {
         format!("{number:0width$}", width = self.width)
     }
 }
@@ -118,7 +118,7 @@ impl NumberRange {
 fn expand_numbers(list: &str, entry: &str) -> Result<Vec<String>, ValueError> {
     Ok(parse_ranges(list, entry)?
         .iter()
-        .flat_map(|range| range.values.clone().map(|number| range.padded(number)))
+        .flat_map(|range| range.values.clone().map(|number| range.zero_padded(number)))
         .collect())
 }
 
@@ -134,7 +134,7 @@ pub(super) fn parse_ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, 
         let width = first.trim().len();
         let (first, last) = (number(first.trim())?, number(last.trim())?);
         if last.checked_sub(first).ok_or_else(|| malformed_entry_error(entry))? >= (HOSTS_MAX - count) as u64 {
-            return Err(too_many_hosts(entry));
+            return Err(too_many_hosts_error(entry));
         }
         let range = NumberRange { values: first..=last, width };
         count += range.len();
@@ -147,7 +147,7 @@ fn malformed_entry_error(entry: &str) -> ValueError {
     ValueError::expected(entry, "a valid host range (such as node[1-3,7])")
 }
 
-pub(super) fn too_many_hosts(text: &str) -> ValueError {
+pub(super) fn too_many_hosts_error(text: &str) -> ValueError {
     ValueError::with_problem(text, format_args!("has more than {HOSTS_MAX} hosts"))
 }
 
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expands_ranges() {
+    fn numeric_ranges_expand_to_host_names() {
         for (text, expected) in [
             ("node[1-3, 7]", "node1 node2 node3 node7"),
             (" a, b\r\nc d,", "a b c d"),

@@ -47,7 +47,7 @@ pub fn excerpt(text: &str) -> String {
 
 /// Parses `true`, `yes`, `on` and their opposites.
 #[must_use]
-pub fn boolean(text: &str) -> Option<bool> {
+pub fn parse_boolean(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" => Some(true),
         "false" | "no" | "off" => Some(false),

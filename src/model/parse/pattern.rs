@@ -13,7 +13,7 @@ use super::hostlist::{self, HOSTS_MAX, NumberRange};
 pub struct Pattern {
     /// Each list of numbers, with the shell pattern that precedes it.
     globs_with_ranges: Box<[(glob::Pattern, Vec<NumberRange>)]>,
-    rest: Box<glob::Pattern>,
+    trailing_glob: Box<glob::Pattern>,
 }
 
 impl Pattern {
@@ -22,15 +22,15 @@ impl Pattern {
     pub fn matches(&self, text: &str) -> bool {
         let text = text.to_lowercase();
         // The offsets at which the next part of the pattern can begin.
-        let mut starts = BTreeSet::from([0]);
+        let mut start_offsets = BTreeSet::from([0]);
         for (prefix, ranges) in &self.globs_with_ranges {
             let is_match = |number: &Range<usize>| {
                 ranges.iter().any(|range| range.contains(&text[number.clone()]))
-                    && starts.range(..=number.start).any(|start| prefix.matches(&text[*start..number.start]))
+                    && start_offsets.range(..=number.start).any(|start| prefix.matches(&text[*start..number.start]))
             };
-            starts = digit_spans(&text).filter(is_match).map(|number| number.end).collect();
+            start_offsets = digit_spans(&text).filter(is_match).map(|number| number.end).collect();
         }
-        starts.iter().any(|start| self.rest.matches(&text[*start..]))
+        start_offsets.iter().any(|start| self.trailing_glob.matches(&text[*start..]))
     }
 }
 
@@ -63,11 +63,11 @@ impl FromStr for Pattern {
             let ranges = hostlist::parse_ranges(inside, text)?;
             hosts *= ranges.iter().map(NumberRange::len).sum::<usize>();
             if hosts > HOSTS_MAX {
-                return Err(hostlist::too_many_hosts(text));
+                return Err(hostlist::too_many_hosts_error(text));
             }
             globs_with_ranges.push((compile(&(std::mem::take(&mut glob) + prefix))?, ranges));
         }
-        Ok(Self { globs_with_ranges: globs_with_ranges.into(), rest: compile(&glob)?.into() })
+        Ok(Self { globs_with_ranges: globs_with_ranges.into(), trailing_glob: compile(&glob)?.into() })
     }
 }
 

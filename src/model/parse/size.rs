@@ -3,7 +3,7 @@
 use super::{ValueError, excerpt, number};
 
 /// The prefixes in order: each is 1024 times the previous one.
-const PREFIXES: [&str; 5] = ["K", "M", "G", "T", "P"];
+const UNIT_PREFIXES: [&str; 5] = ["K", "M", "G", "T", "P"];
 
 /// Sizes stay below 2^63 bytes, so that two can be added.
 const BYTES_MAX: f64 = 9e18;
@@ -12,7 +12,7 @@ const BYTES_MAX: f64 = 9e18;
 const UNITLESS_MEMORY_BYTES_MIN: f64 = 1_048_576.0;
 
 /// From here up, a number without a unit was more likely meant as MiB than as GiB.
-const SUGGEST_MIB_THRESHOLD: f64 = 1000.0;
+const LIKELY_MIB_NUMBER_MIN: f64 = 1000.0;
 
 /// Parses a size in bytes. A number without a unit is bytes.
 pub fn bytes(text: &str) -> Result<u64, ValueError> {
@@ -24,7 +24,7 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
         "" => 0,
         unit => {
             let prefix = unit.strip_suffix('I').unwrap_or(unit);
-            1 + PREFIXES.iter().position(|known| *known == prefix).ok_or_else(invalid)?
+            1 + UNIT_PREFIXES.iter().position(|known| *known == prefix).ok_or_else(invalid)?
         }
     };
     let bytes = number(digits).ok_or_else(invalid)? * (1_u64 << (10 * power)) as f64;
@@ -35,7 +35,7 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
 pub fn parse_memory(text: &str) -> Result<u64, ValueError> {
     match number(text) {
         Some(bare) if bare > 0.0 && bare < UNITLESS_MEMORY_BYTES_MIN => {
-            let unit = if bare < SUGGEST_MIB_THRESHOLD { 'G' } else { 'M' };
+            let unit = if bare < LIKELY_MIB_NUMBER_MIN { 'G' } else { 'M' };
             Err(ValueError::with_problem(
                 text,
                 format_args!("has no unit; did you mean {}{unit}?", excerpt(text.trim())),
@@ -48,9 +48,9 @@ pub fn parse_memory(text: &str) -> Result<u64, ValueError> {
 /// Formats `bytes` in the largest unit that loses nothing: `32G`, `1536M`, `17B`.
 #[must_use]
 pub fn format_exact(bytes: u64) -> String {
-    match (bytes.trailing_zeros() as usize / 10).min(PREFIXES.len()) {
+    match (bytes.trailing_zeros() as usize / 10).min(UNIT_PREFIXES.len()) {
         power if power == 0 || bytes == 0 => format!("{bytes}B"),
-        power => format!("{}{}", bytes >> (10 * power), PREFIXES[power - 1]),
+        power => format!("{}{}", bytes >> (10 * power), UNIT_PREFIXES[power - 1]),
     }
 }
 
@@ -84,8 +84,8 @@ mod tests {
         #![proptest_config(crate::model::parse::seeded_proptest_config())]
 
         #[test]
-        fn accepts_any_unit_spelling(count in 0..8000_u64, power in 1..=4_usize, lower: bool, space in " {0,2}", suffix in "[iI]?[bB]?") {
-            let prefix = if lower { PREFIXES[power - 1].to_lowercase() } else { PREFIXES[power - 1].to_owned() };
+        fn size_units_parse_in_any_case_and_spacing(count in 0..8000_u64, power in 1..=4_usize, lower: bool, space in " {0,2}", suffix in "[iI]?[bB]?") {
+            let prefix = if lower { UNIT_PREFIXES[power - 1].to_lowercase() } else { UNIT_PREFIXES[power - 1].to_owned() };
             prop_assert_eq!(parse_memory(&format!("{space}{count}{space}{prefix}{suffix}{space}")), Ok(count << (10 * power)));
         }
 

@@ -19,8 +19,8 @@ pub fn decode(bytes: &[u8]) -> String {
         after_cr = char == '\r';
     };
     match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes).for_each(push),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes).for_each(push),
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => decode_utf16_bytes(bytes, u16::from_le_bytes).for_each(push),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => decode_utf16_bytes(bytes, u16::from_be_bytes).for_each(push),
         _ => bytes
             .utf8_chunks()
             .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().iter().map(|byte| char::from(*byte))))
@@ -29,7 +29,7 @@ pub fn decode(bytes: &[u8]) -> String {
     text
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> impl Iterator<Item = char> {
+fn decode_utf16_bytes(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> impl Iterator<Item = char> {
     let units = bytes.chunks(2).map(move |pair| pair.try_into().map_or(char::REPLACEMENT_CHARACTER as u16, unit));
     char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER))
 }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_latin1() {
+    fn latin1_text_is_decoded() {
         assert_eq!(decode(b"# B\xfcro\nnode1"), "# B\u{fc}ro\nnode1");
     }
 
@@ -58,10 +58,10 @@ mod tests {
 
         #[test]
         fn decodes_any_encoding_and_line_ending(text in "[a-z#][a-z \u{fc}\u{4e2d}\u{1f600}\n]{0,30}", bom in "\u{feff}?", line_ending in "\n|\r\n|\r") {
-            let saved = bom + &text.replace('\n', &line_ending);
-            prop_assert_eq!(&decode(saved.as_bytes()), &text);
+            let file_text = bom + &text.replace('\n', &line_ending);
+            prop_assert_eq!(&decode(file_text.as_bytes()), &text);
             for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                prop_assert_eq!(&decode(&saved.encode_utf16().flat_map(order).collect::<Vec<u8>>()), &text);
+                prop_assert_eq!(&decode(&file_text.encode_utf16().flat_map(order).collect::<Vec<u8>>()), &text);
             }
         }
     }

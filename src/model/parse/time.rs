@@ -12,15 +12,15 @@ use super::{ValueError, duration, excerpt, number};
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Direction {
+enum TimeDirection {
     Future,
     Past,
 }
 
 /// Parses a time after `now`. A time of day or a weekday means its next occurrence.
 pub fn parse_future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
-    let times = candidate_times(text, now, Direction::Future)
-        .ok_or_else(|| invalid(text, "a time (such as 2h, 18:00, 'tomorrow 08:00' or YYYY-MM-DD)"))?;
+    let times = candidate_times(text, now, TimeDirection::Future)
+        .ok_or_else(|| invalid_time_error(text, "a time (such as 2h, 18:00, 'tomorrow 08:00' or YYYY-MM-DD)"))?;
     times
         .into_iter()
         .filter(|time| *time > now.timestamp())
@@ -30,13 +30,13 @@ pub fn parse_future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
 
 /// Parses a time no later than `now`. A time of day or a weekday means its latest occurrence.
 pub fn parse_past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
-    let times = candidate_times(text, now, Direction::Past)
-        .ok_or_else(|| invalid(text, "a time (such as 2h, 03:10, 'yesterday 22:00' or YYYY-MM-DDTHH:MM)"))?;
+    let times = candidate_times(text, now, TimeDirection::Past)
+        .ok_or_else(|| invalid_time_error(text, "a time (such as 2h, 03:10, 'yesterday 22:00' or YYYY-MM-DDTHH:MM)"))?;
     let latest = times.into_iter().filter(|time| *time <= now.timestamp()).max();
     latest.ok_or_else(|| ValueError::with_problem(text, "is in the future"))
 }
 
-fn invalid(text: &str, expected: &str) -> ValueError {
+fn invalid_time_error(text: &str, expected: &str) -> ValueError {
     if number(text).is_some_and(|number| number > 0.0) {
         return ValueError::with_problem(
             text,
@@ -47,7 +47,7 @@ fn invalid(text: &str, expected: &str) -> ValueError {
 }
 
 /// Every instant near `now` that `text` can mean; `None` if it is not a time.
-fn candidate_times(text: &str, now: &Zoned, direction: Direction) -> Option<Vec<Timestamp>> {
+fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<Vec<Timestamp>> {
     let text = text.trim().to_ascii_lowercase();
     if text == "now" {
         return Some(vec![now.timestamp()]);
@@ -57,34 +57,34 @@ fn candidate_times(text: &str, now: &Zoned, direction: Direction) -> Option<Vec<
     match parse_relative(&text, now.timestamp(), direction).or_else(epoch).or_else(with_offset) {
         Some(time) => Some(vec![time]),
         None => match text.strip_suffix('z').or_else(|| text.strip_suffix("utc")) {
-            Some(text) => calendar_times(text, &now.with_time_zone(TimeZone::UTC)),
-            None => calendar_times(&text, now),
+            Some(text) => parse_calendar_times(text, &now.with_time_zone(TimeZone::UTC)),
+            None => parse_calendar_times(&text, now),
         },
     }
 }
 
 /// `2h`, `in 2h`, `now+2h`, `2h ago`, `-2h`. A bare number could be seconds or an hour of the day, so it is rejected.
-fn parse_relative(text: &str, now: Timestamp, direction: Direction) -> Option<Timestamp> {
+fn parse_relative(text: &str, now: Timestamp, direction: TimeDirection) -> Option<Timestamp> {
     let text = text.strip_prefix("now").unwrap_or(text).trim_start();
-    let earlier = text.strip_prefix('-').or_else(|| text.strip_suffix("ago")).map(|text| (text, Direction::Past));
-    let later = text.strip_prefix('+').or_else(|| text.strip_prefix("in ")).map(|text| (text, Direction::Future));
+    let earlier = text.strip_prefix('-').or_else(|| text.strip_suffix("ago")).map(|text| (text, TimeDirection::Past));
+    let later = text.strip_prefix('+').or_else(|| text.strip_prefix("in ")).map(|text| (text, TimeDirection::Future));
     let (text, direction) = earlier.or(later).unwrap_or((text, direction));
     let span = duration::parse(text).ok().filter(|_| number(text).is_none())?;
     match direction {
-        Direction::Future => now.checked_add(span).ok(),
-        Direction::Past => now.checked_sub(span).ok(),
+        TimeDirection::Future => now.checked_add(span).ok(),
+        TimeDirection::Past => now.checked_sub(span).ok(),
     }
 }
 
 /// A day, a time of day or both, in the time zone of `now`.
-fn calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
+fn parse_calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
     let text = text.replace(" am", "am").replace(" pm", "pm");
     let words: Vec<&str> = match text.split_once('t') {
         Some((date, time)) if date.ends_with(|char: char| char.is_ascii_digit()) => vec![date, time.trim()],
         Some(_) | None => text.split_whitespace().collect(),
     };
     let today = now.date();
-    let parse_day_and_time = |day: &str, time: &str| dates(day, today).zip(time_of_day(time));
+    let parse_day_and_time = |day: &str, time: &str| candidate_dates(day, today).zip(time_of_day(time));
     let (days, time) = match words[..] {
         [word] => parse_day_and_time(word, "00:00")
             .or_else(|| Some((surrounding_days(today).collect(), time_of_day(word)?)))?,
@@ -108,7 +108,7 @@ fn surrounding_days(today: Date) -> impl Iterator<Item = Date> {
     (-7..=7_i32).filter_map(move |offset| today.checked_add(offset.days()).ok())
 }
 
-fn dates(word: &str, today: Date) -> Option<Vec<Date>> {
+fn candidate_dates(word: &str, today: Date) -> Option<Vec<Date>> {
     if let Some(weekday) = WEEKDAYS.iter().position(|name| word.len() >= 3 && name.starts_with(word)) {
         return Some(
             surrounding_days(today).filter(|day| day.weekday().to_monday_zero_offset() as usize == weekday).collect(),
@@ -141,17 +141,17 @@ mod tests {
     use super::*;
 
     /// In 2027 the clocks go forward on 28 March and back on 31 October, both at 01:00 UTC.
-    fn berlin() -> TimeZone {
+    fn berlin_time_zone() -> TimeZone {
         TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
     }
 
-    fn zoned(utc: &str) -> Zoned {
-        format!("2027-{utc}Z").parse::<Timestamp>().unwrap().to_zoned(berlin())
+    fn utc_to_berlin_time(utc: &str) -> Zoned {
+        format!("2027-{utc}Z").parse::<Timestamp>().unwrap().to_zoned(berlin_time_zone())
     }
 
     #[test]
     fn future_time_handles_daylight_saving_change() {
-        let saturday = zoned("03-27T20:00");
+        let saturday = utc_to_berlin_time("03-27T20:00");
         for (texts, expected) in [
             (
                 &["08:00", "8:00", "8 AM", "Tomorrow 08:00", "8am tomorrow", "sun 8:00", "2027-03-28T08:00"][..],
@@ -164,26 +164,35 @@ mod tests {
             (&["saturday"], "04-02T22:00"),
         ] {
             for text in texts {
-                assert_eq!(parse_future(text, &saturday), Ok(zoned(expected).timestamp()), "{text}");
+                assert_eq!(parse_future(text, &saturday), Ok(utc_to_berlin_time(expected).timestamp()), "{text}");
             }
         }
-        assert_eq!(parse_future("08:00", &zoned("10-30T20:00")), Ok(zoned("10-31T07:00").timestamp()));
+        assert_eq!(
+            parse_future("08:00", &utc_to_berlin_time("10-30T20:00")),
+            Ok(utc_to_berlin_time("10-31T07:00").timestamp())
+        );
     }
 
     #[test]
     fn ambiguous_dst_hour_resolves_to_nearest_instant() {
-        assert_eq!(parse_future("02:30", &zoned("10-31T00:45")), Ok(zoned("10-31T01:30").timestamp()));
-        assert_eq!(parse_past("02:30", &zoned("10-31T01:15")), Ok(zoned("10-31T00:30").timestamp()));
+        assert_eq!(
+            parse_future("02:30", &utc_to_berlin_time("10-31T00:45")),
+            Ok(utc_to_berlin_time("10-31T01:30").timestamp())
+        );
+        assert_eq!(
+            parse_past("02:30", &utc_to_berlin_time("10-31T01:15")),
+            Ok(utc_to_berlin_time("10-31T00:30").timestamp())
+        );
     }
 
     #[test]
     fn explicit_date_is_not_shifted_to_another_day() {
-        let now = zoned("06-01T12:00");
+        let now = utc_to_berlin_time("06-01T12:00");
         for text in ["2027-06-01 09:00", "today 09:00", "2h ago"] {
             assert!(parse_future(text, &now).unwrap_err().to_string().contains("in the past"), "{text}");
         }
         assert!(parse_past("2027-06-01 18:00", &now).unwrap_err().to_string().contains("in the future"));
-        assert_eq!(parse_past("18:00", &now), Ok(zoned("05-31T16:00").timestamp()));
+        assert_eq!(parse_past("18:00", &now), Ok(utc_to_berlin_time("05-31T16:00").timestamp()));
         for text in ["", "z", "18", "25:00", "2027-02-30", "01/02/2028", "01-02-28", "2G", "soon", "99999999999d"] {
             assert!(parse_future(text, &now).is_err() && parse_past(text, &now).is_err(), "{text}");
         }
@@ -194,7 +203,7 @@ mod tests {
 
         #[test]
         fn printed_times_round_trip(change in prop::sample::select(vec!["03-28T01:00", "10-31T01:00"]), minutes in -1500..1500_i32) {
-            let instant = (zoned(change).timestamp() + minutes.minutes()).to_zoned(berlin());
+            let instant = (utc_to_berlin_time(change).timestamp() + minutes.minutes()).to_zoned(berlin_time_zone());
             for format in ["%Y-%m-%dT%H:%M", "%H:%M:%S", "%Y-%m-%dT%H:%M:%S%:z", "@%s"] {
                 let text = instant.strftime(format).to_string();
                 prop_assert_eq!(parse_future(&text, &(&instant - 50.minutes())), Ok(instant.timestamp()), "{}", text);

@@ -11,7 +11,7 @@ use crate::os::process::privileges::current_uid;
 
 /// Creates the file at `path` with `text` and mode 0600, or 0640 if `group` is given. Fails with
 /// [`io::ErrorKind::AlreadyExists`] if anything exists there. No failure, even a full disk, leaves a new file behind.
-pub fn create(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
+pub fn create_secret_file(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
     // Write a temporary file and hard-link it, which fails if the name exists.
     let temporary = TempFile::create_with_secret(path, text, group)?;
     fs::hard_link(&temporary.path, path)?;
@@ -26,7 +26,7 @@ pub fn create_parent_dirs(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |dir| DirBuilder::new().recursive(true).mode(0o700).create(dir))
 }
 
-/// Like [`create`], but replaces any existing file without keeping its permissions, which may be too wide.
+/// Like [`create_secret_file`], but replaces any existing file without keeping its permissions, which may be too wide.
 pub fn replace_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
     let temporary = TempFile::create_with_secret(path, text, group)?;
     fs::rename(&temporary.path, path)?;
@@ -46,18 +46,18 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
         LinkTarget::File(target) => target,
         LinkTarget::Descriptor { path, .. } => return OpenOptions::new().append(true).open(path)?.write_all(text),
     };
-    let old = match fs::metadata(&target) {
-        Ok(old) if old.is_file() => Some(old),
-        Ok(old) if old.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
+    let old_metadata = match fs::metadata(&target) {
+        Ok(old_metadata) if old_metadata.is_file() => Some(old_metadata),
+        Ok(old_metadata) if old_metadata.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
         Ok(_) => return OpenOptions::new().write(true).open(&target)?.write_all(text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
     let temporary = TempFile::create_next_to(&target)?;
-    if let Some(old) = &old {
+    if let Some(old_metadata) = &old_metadata {
         // Only root can preserve the owner. For other users the file is theirs already or becomes theirs.
-        let _ = fchown(&temporary.file, Some(old.uid()), Some(old.gid()));
-        temporary.file.set_permissions(Permissions::from_mode(old.mode() & 0o7777))?;
+        let _ = fchown(&temporary.file, Some(old_metadata.uid()), Some(old_metadata.gid()));
+        temporary.file.set_permissions(Permissions::from_mode(old_metadata.mode() & 0o7777))?;
     } else {
         temporary.file.set_permissions(Permissions::from_mode(0o666 & !umask()))?;
     }
@@ -202,7 +202,7 @@ mod tests {
     fn creates_private_file_without_leftovers() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
-        create(&path, "secret", None).unwrap();
+        create_secret_file(&path, "secret", None).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "secret");
         let metadata = fs::metadata(&path).unwrap();
         assert_eq!((metadata.mode() & 0o7777, metadata.nlink()), (0o600, 1));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn replace_secret_resets_permissions() {
+    fn replacing_a_secret_file_resets_its_permissions() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         fs::write(&path, "open to all").unwrap();
@@ -222,13 +222,13 @@ mod tests {
     }
 
     #[test]
-    fn create_never_overwrites() {
+    fn creating_a_file_never_overwrites_an_existing_path() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("file"), "old").unwrap();
         fs::create_dir(dir.path().join("folder")).unwrap();
         symlink("nowhere", dir.path().join("link")).unwrap();
         for name in ["file", "folder", "link"] {
-            let error = create(&dir.path().join(name), "new", None).expect_err(name);
+            let error = create_secret_file(&dir.path().join(name), "new", None).expect_err(name);
             assert_eq!(error.kind(), io::ErrorKind::AlreadyExists, "{name}");
         }
         assert_eq!(fs::read_to_string(dir.path().join("file")).unwrap(), "old");
@@ -236,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn create_fails_for_invalid_paths() {
+    fn creating_a_file_fails_for_invalid_paths() {
         for path in ["/no/such/folder/key", "/", "..", ""] {
-            assert!(create(Path::new(path), "secret", None).is_err(), "{path}");
+            assert!(create_secret_file(Path::new(path), "secret", None).is_err(), "{path}");
         }
     }
 
     #[test]
-    fn replace_keeps_permissions_and_symlinks() {
+    fn replacing_a_file_keeps_permissions_and_symlinks() {
         let dir = tempfile::tempdir().unwrap();
         let (file, link) = (dir.path().join("hosts"), dir.path().join("link"));
         fs::write(&file, "old").unwrap();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn replace_follows_dangling_link_and_rejects_loop() {
+    fn replacing_follows_dangling_symlink_but_rejects_a_loop() {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
         symlink("there", &link).unwrap();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn replace_rejects_directory_and_writes_to_device() {
+    fn replacing_fails_for_directories_but_writes_to_devices() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(replace(dir.path(), "text").unwrap_err().kind(), io::ErrorKind::IsADirectory);
         replace(Path::new("/dev/null"), "text").unwrap();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn replace_writes_directly_to_open_descriptors() {
+    fn replacing_a_descriptor_path_writes_directly_to_it() {
         use std::io::Read;
         use std::os::fd::AsRawFd;
         for dir in ["/dev/fd", "/proc/self/fd", "/proc/thread-self/fd"] {

@@ -93,7 +93,7 @@ pub fn ensure_dir(dir: &Path, access: SocketAccess, owner: Option<Account>) -> R
 
 /// Returns the first successful result of `action` among `dirs`. Each is private to this user and is created with its
 /// missing parents. The search stops at a directory with a running daemon.
-pub fn in_first_usable_dir<T>(
+pub fn run_in_first_usable_dir<T>(
     dirs: &[PathBuf],
     action: impl Fn(&Path) -> Result<T, SocketSetupError>,
 ) -> Result<T, SocketSetupError> {
@@ -115,13 +115,13 @@ pub fn in_first_usable_dir<T>(
 
 /// The daemon's client socket, which is removed on drop.
 #[derive(Debug)]
-pub struct ClientSocket {
+pub struct ClientListenSocket {
     listener: UnixListener,
     path: PathBuf,
     _lock: Lock,
 }
 
-impl ClientSocket {
+impl ClientListenSocket {
     /// Binds `NAME.sock` in `dir` unless a running daemon holds it.
     pub fn bind_exclusive(dir: &Path, name: &str, access: SocketAccess) -> Result<Self, SocketSetupError> {
         let path = dir.join(format!("{name}.sock"));
@@ -159,13 +159,13 @@ impl ClientSocket {
     }
 }
 
-impl AsFd for ClientSocket {
+impl AsFd for ClientListenSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.listener.as_fd()
     }
 }
 
-impl Drop for ClientSocket {
+impl Drop for ClientListenSocket {
     fn drop(&mut self) {
         // The lock is still held, so the socket is ours. The lock file stays, because another process may be waiting on
         // it.
@@ -195,7 +195,7 @@ pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpList
 const TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
-pub fn spawn_touch_thread(socket: &Path) {
+pub fn spawn_file_touching_thread(socket: &Path) {
     let socket = socket.to_owned();
     thread::spawn(move || {
         loop {
@@ -209,8 +209,8 @@ pub fn spawn_touch_thread(socket: &Path) {
 fn touch_runtime_files(socket: &Path) {
     let sibling_files = ["sock", "lock", "pid", "log", "log.old"].map(|extension| socket.with_extension(extension));
     let dir = socket.parent().map(Path::to_owned);
-    let record = dir.as_ref().map(|dir| dir.join("net"));
-    for path in sibling_files.into_iter().chain(record).chain(dir) {
+    let net_file = dir.as_ref().map(|dir| dir.join("net"));
+    for path in sibling_files.into_iter().chain(net_file).chain(dir) {
         let now = TimeSpec::UTIME_NOW;
         // Missing files are ignored.
         let _ = utimensat(AT_FDCWD, &path, &now, &now, UtimensatFlags::NoFollowSymlink);
@@ -223,7 +223,7 @@ pub struct PidFile(PathBuf);
 
 impl PidFile {
     /// Writes the file next to the socket, whose directory is known to be ours.
-    pub fn create(socket: &ClientSocket) -> io::Result<Self> {
+    pub fn create(socket: &ClientListenSocket) -> io::Result<Self> {
         let path = socket.path.with_extension("pid");
         let _ = fs::remove_file(&path);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o644).open(&path)?;
@@ -249,14 +249,14 @@ mod tests {
     fn stale_socket_is_replaced_but_live_socket_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         drop(UnixListener::bind(dir.path().join("1981.sock")).unwrap()); // Closed, and its file is still there.
-        let first = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
-        let second = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private);
+        let first = ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
+        let second = ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private);
         assert!(matches!(second, Err(SocketSetupError::InUse(_))), "{second:?}");
         UnixStream::connect(first.path()).unwrap();
         let path = first.path().to_owned();
         drop(first);
         assert!(!path.exists());
-        ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::AllUsers).unwrap();
+        ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::AllUsers).unwrap();
     }
 
     #[test]
@@ -281,29 +281,29 @@ mod tests {
             ["peermon-7", "home/.local/state/peermon/node1"].map(|name| base.path().join(name));
         fs::create_dir(&world_writable).unwrap();
         fs::set_permissions(&world_writable, Permissions::from_mode(0o777)).unwrap();
-        let bind_exclusive = |dir: &Path| ClientSocket::bind_exclusive(dir, "1981", SocketAccess::Private);
+        let bind_exclusive = |dir: &Path| ClientListenSocket::bind_exclusive(dir, "1981", SocketAccess::Private);
         assert!(matches!(
-            in_first_usable_dir(std::slice::from_ref(&world_writable), bind_exclusive),
+            run_in_first_usable_dir(std::slice::from_ref(&world_writable), bind_exclusive),
             Err(SocketSetupError::InsecureDir { .. })
         ));
-        let socket = in_first_usable_dir(&[world_writable.clone(), home.clone()], bind_exclusive).unwrap();
+        let socket = run_in_first_usable_dir(&[world_writable.clone(), home.clone()], bind_exclusive).unwrap();
         assert_eq!(socket.path(), home.join("1981.sock"));
         assert_eq!(fs::metadata(base.path().join("home/.local")).unwrap().mode() & 0o777, 0o700);
         // A name that is too long for a socket.
         let long = base.path().join("long".repeat(30));
         let other = base.path().join("other");
         assert_eq!(
-            in_first_usable_dir(&[long, other.clone()], bind_exclusive).unwrap().path(),
+            run_in_first_usable_dir(&[long, other.clone()], bind_exclusive).unwrap().path(),
             other.join("1981.sock")
         );
         // A directory with a running daemon is not skipped.
-        assert!(matches!(in_first_usable_dir(&[home, other], bind_exclusive), Err(SocketSetupError::InUse(_))));
+        assert!(matches!(run_in_first_usable_dir(&[home, other], bind_exclusive), Err(SocketSetupError::InUse(_))));
     }
 
     #[test]
     fn touches_only_this_daemons_runtime_files() {
         let dir = tempfile::tempdir().unwrap();
-        let socket = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
+        let socket = ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
         let _pid = PidFile::create(&socket).unwrap();
         let daemon_files = ["1981.sock", "1981.lock", "1981.pid", "1981.log", "net", ""];
         for name in ["1981.log", "net", "1982.pid"] {
@@ -324,7 +324,7 @@ mod tests {
     #[test]
     fn pid_file_is_removed_on_drop() {
         let dir = tempfile::tempdir().unwrap();
-        let socket = ClientSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
+        let socket = ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
         fs::write(dir.path().join("1981.pid"), "left over").unwrap();
         let pid = PidFile::create(&socket).unwrap();
         let written = fs::read_to_string(dir.path().join("1981.pid")).unwrap();

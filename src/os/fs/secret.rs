@@ -53,7 +53,7 @@ pub enum SecretError {
         /// The expected owner.
         user: u32,
         /// Whether it contains a key.
-        is_key: bool,
+        contains_key: bool,
     },
     /// Others can read or change it.
     #[error("{} is accessible to other users (mode {mode:04o})", .path.display())]
@@ -67,7 +67,7 @@ pub enum SecretError {
         /// The user who must then own it in order to read it.
         new_owner: Option<u32>,
         /// Whether it contains a key.
-        is_key: bool,
+        contains_key: bool,
     },
     /// It is too large to be a key file.
     #[error("{} is larger than {SECRET_FILE_MAX} bytes", .0.display())]
@@ -82,14 +82,14 @@ impl SecretError {
     #[must_use]
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::TooPermissive { is_key: false, .. } | Self::WrongOwner { is_key: false, .. } => None,
+            Self::TooPermissive { contains_key: false, .. } | Self::WrongOwner { contains_key: false, .. } => None,
             Self::TooPermissive { path, required_mode, new_owner: None, .. } => {
                 Some(format!("chmod {required_mode:o} {}", shell::quote_path(path)))
             }
             Self::TooPermissive { path, required_mode, new_owner: Some(user), .. } => {
                 Some(format!("chmod {required_mode:o} {0} && chown {user} {0}", shell::quote_path(path)))
             }
-            Self::WrongOwner { path, user, is_key: true, .. } => {
+            Self::WrongOwner { path, user, contains_key: true, .. } => {
                 Some(format!("chown {user} {}", shell::quote_path(path)))
             }
             Self::Symlink(path) => Some(format!("specify the link's target instead of {}", shell::quote_path(path))),
@@ -107,12 +107,12 @@ impl SecretError {
     }
 }
 
-/// Reads the key file at `path`, or returns `None` if it does not exist. The text is wiped on drop. `is_key` checks
+/// Reads the key file at `path`, or returns `None` if it does not exist. The text is wiped on drop. `contains_key` checks
 /// whether a text is a valid key.
 pub fn read(
     path: &Path,
     trusted: TrustedOwners,
-    is_key: fn(&str) -> bool,
+    contains_key: fn(&str) -> bool,
 ) -> Result<Option<Zeroizing<String>>, SecretError> {
     let unreadable = |error: io::Error| {
         let denied = error.kind() == io::ErrorKind::PermissionDenied;
@@ -136,15 +136,15 @@ pub fn read(
     if !metadata.is_file() {
         return Err(SecretError::NotAFile(path.into()));
     }
-    let holds_key = || read_content(path, &file).is_ok_and(|text| is_key(&text));
+    let holds_key = || read_content(path, &file).is_ok_and(|text| contains_key(&text));
     if metadata.uid() != 0 && metadata.uid() != trusted.uid {
-        let (owner, user, is_key) = (metadata.uid(), trusted.uid, holds_key());
-        return Err(SecretError::WrongOwner { path: path.into(), owner, user, is_key });
+        let (owner, user, contains_key) = (metadata.uid(), trusted.uid, holds_key());
+        return Err(SecretError::WrongOwner { path: path.into(), owner, user, contains_key });
     }
     let mode = metadata.mode() & 0o7777;
-    let group_may_read = if trusted.gid == Some(metadata.gid()) { 0o040 } else { 0 };
-    if mode & 0o077 & !group_may_read != 0 {
-        let required_mode = 0o600 | mode & group_may_read;
+    let allowed_group_read_bit = if trusted.gid == Some(metadata.gid()) { 0o040 } else { 0 };
+    if mode & 0o077 & !allowed_group_read_bit != 0 {
+        let required_mode = 0o600 | mode & allowed_group_read_bit;
         // Once restricted, a file owned by root is unreadable for an unprivileged daemon.
         let new_owner = (metadata.uid() != trusted.uid && required_mode & 0o040 == 0).then_some(trusted.uid);
         return Err(SecretError::TooPermissive {
@@ -152,7 +152,7 @@ pub fn read(
             mode,
             required_mode,
             new_owner,
-            is_key: holds_key(),
+            contains_key: holds_key(),
         });
     }
     match read_content(path, &file) {
@@ -194,7 +194,7 @@ mod tests {
 
     use super::*;
 
-    fn is_key(text: &str) -> bool {
+    fn contains_key(text: &str) -> bool {
         text == "secret"
     }
 
@@ -207,7 +207,7 @@ mod tests {
         let path = dir.path().join("gossip.key");
         fs::write(&path, text).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-        Ok(read(&path, trusted, is_key)?.map(|text| text.to_string()))
+        Ok(read(&path, trusted, contains_key)?.map(|text| text.to_string()))
     }
 
     fn current_user() -> TrustedOwners {
@@ -243,9 +243,9 @@ mod tests {
     fn no_chmod_hint_for_file_without_key() {
         let error =
             read_text_with_mode("root:x:0:0:root:/root:/bin/bash", 0o644, current_user()).expect_err("too open");
-        assert!(matches!(error, SecretError::TooPermissive { is_key: false, .. }), "{error}");
+        assert!(matches!(error, SecretError::TooPermissive { contains_key: false, .. }), "{error}");
         assert_eq!(error.hint(), None);
-        let passwd = read(Path::new("/etc/passwd"), current_user(), is_key).expect_err("no key");
+        let passwd = read(Path::new("/etc/passwd"), current_user(), contains_key).expect_err("no key");
         assert_eq!(passwd.hint(), None, "{passwd}");
     }
 
@@ -254,16 +254,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
         symlink("/etc/hostname", &link).unwrap();
-        assert!(matches!(read(&link, current_user(), is_key), Err(SecretError::Symlink(_))));
-        assert!(matches!(read(dir.path(), current_user(), is_key), Err(SecretError::NotAFile(_))));
+        assert!(matches!(read(&link, current_user(), contains_key), Err(SecretError::Symlink(_))));
+        assert!(matches!(read(dir.path(), current_user(), contains_key), Err(SecretError::NotAFile(_))));
         let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRUSR).unwrap();
-        assert!(matches!(read(&pipe, current_user(), is_key), Err(SecretError::NotAFile(_))));
+        assert!(matches!(read(&pipe, current_user(), contains_key), Err(SecretError::NotAFile(_))));
         let huge = dir.path().join("huge");
         fs::write(&huge, vec![b'x'; 70_000]).unwrap();
         fs::set_permissions(&huge, Permissions::from_mode(0o600)).unwrap();
-        assert!(matches!(read(&huge, current_user(), is_key), Err(SecretError::TooLarge(_))));
-        assert!(read(&dir.path().join("none"), current_user(), is_key).unwrap().is_none());
+        assert!(matches!(read(&huge, current_user(), contains_key), Err(SecretError::TooLarge(_))));
+        assert!(read(&dir.path().join("none"), current_user(), contains_key).unwrap().is_none());
     }
 
     #[test]
@@ -274,9 +274,9 @@ mod tests {
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         let owner = if getuid().is_root() { 12345 } else { getuid().as_raw() };
         chown(&path, Some(owner), None).unwrap();
-        let error =
-            read(&path, TrustedOwners { uid: owner + 1, gid: None }, is_key).expect_err("the file has another owner");
+        let error = read(&path, TrustedOwners { uid: owner + 1, gid: None }, contains_key)
+            .expect_err("the file has another owner");
         assert!(matches!(error, SecretError::WrongOwner { .. }), "{error}");
-        assert!(read(&path, TrustedOwners { uid: owner, gid: None }, is_key).is_ok());
+        assert!(read(&path, TrustedOwners { uid: owner, gid: None }, contains_key).is_ok());
     }
 }

@@ -7,7 +7,7 @@ use nix::net::if_::if_nametoindex;
 
 use super::links::{self, LinkState};
 use super::routes;
-pub use super::routes::{has_only_loopback, networks};
+pub use super::routes::{has_only_loopback, interface_subnets};
 use crate::model::{Family, NETWORK_ADDRESSES_MAX, NetworkList, is_advertisable};
 
 /// An address of an interface that is up.
@@ -51,7 +51,7 @@ pub struct AddressRequirements<'a> {
     /// The currently advertised address, which is kept if possible.
     pub current_address: Option<IpAddr>,
     /// An address family that gets no replies while the other one does.
-    pub silent_family: Option<Family>,
+    pub unresponsive_family: Option<Family>,
 }
 
 /// The addresses to advertise.
@@ -101,7 +101,7 @@ impl AdvertiseError {
 #[must_use]
 pub fn local_addresses() -> Vec<LocalAddress> {
     let links = links::list_links();
-    let mut addresses = routes::addresses();
+    let mut addresses = routes::interface_addresses();
     addresses.sort_by_key(|(interface, address)| (address.is_ipv6(), if_nametoindex(&**interface).ok()));
     let to_local_address = |(interface, address): (String, IpAddr)| {
         let link_state = links::link_state(&interface, &links);
@@ -130,7 +130,7 @@ pub fn source_address_for(peer: SocketAddr) -> Option<IpAddr> {
 }
 
 /// Chooses the addresses to advertise for a daemon on `port`.
-pub fn choose(
+pub fn choose_advertised_addresses(
     preference: &AddressPreference,
     requirements: &AddressRequirements<'_>,
     port: u16,
@@ -139,7 +139,9 @@ pub fn choose(
     let address = match preference {
         AddressPreference::Address(address) if is_local(*address) => *address,
         AddressPreference::Address(address) => return Err(AdvertiseError::NoSuchAddress(*address)),
-        AddressPreference::Interface(name) => interface_address(&interface_ips, name, requirements.silent_family)?,
+        AddressPreference::Interface(name) => {
+            interface_address(&interface_ips, name, requirements.unresponsive_family)?
+        }
         AddressPreference::Any => {
             let peers: Vec<SocketAddr> =
                 requirements.peers.iter().copied().filter(|peer| !is_own_endpoint(*peer, port)).collect();
@@ -174,7 +176,7 @@ pub fn is_own_endpoint(peer: SocketAddr, port: u16) -> bool {
 fn interface_address(
     interface_ips: &[LocalAddress],
     name: &str,
-    silent_family: Option<Family>,
+    unresponsive_family: Option<Family>,
 ) -> Result<IpAddr, AdvertiseError> {
     let interface_addresses: Vec<&LocalAddress> =
         interface_ips.iter().filter(|local| local.interface == name).collect();
@@ -183,7 +185,7 @@ fn interface_address(
     }
     let mut usable =
         interface_addresses.iter().filter(|local| is_advertisable(local.address) || local.address.is_loopback());
-    let preferred = if silent_family == Some(Family::V4) { Family::V6 } else { Family::V4 };
+    let preferred = if unresponsive_family == Some(Family::V4) { Family::V6 } else { Family::V4 };
     let first = usable.clone().find(|local| Family::from_address(local.address) == preferred).or_else(|| usable.next());
     first.map(|local| local.address).ok_or_else(|| AdvertiseError::NoAddress(name.to_owned()))
 }
@@ -198,7 +200,8 @@ fn choose_automatically(
     requirements: &AddressRequirements<'_>,
     source: impl Fn(SocketAddr) -> Option<IpAddr>,
 ) -> Result<IpAddr, AdvertiseError> {
-    let AddressRequirements { peers, has_unresolved_seeds, allowlist, current_address, silent_family } = requirements;
+    let AddressRequirements { peers, has_unresolved_seeds, allowlist, current_address, unresponsive_family } =
+        requirements;
     let is_single_host = allowlist.is_loopback_only()
         || !has_unresolved_seeds
             && !peers.is_empty()
@@ -210,19 +213,19 @@ fn choose_automatically(
         |address: IpAddr| interface_ips.iter().find(|local| local.address == address).map(|local| local.link_state);
     let is_suitable =
         |address: &IpAddr| is_advertisable(*address) && link_state_of(*address) != Some(LinkState::Disconnected);
-    let is_family_responsive = |address: &IpAddr| *silent_family != Some(Family::from_address(*address));
-    let mut peer_route_sources: Vec<IpAddr> = Vec::new();
+    let is_family_responsive = |address: &IpAddr| *unresponsive_family != Some(Family::from_address(*address));
+    let mut local_ips_toward_peers: Vec<IpAddr> = Vec::new();
     for address in peers.iter().filter_map(|peer| source(*peer)).filter(is_suitable) {
         if Some(address) == *current_address && is_family_responsive(&address) {
             return Ok(address);
         }
-        if !peer_route_sources.contains(&address) {
-            peer_route_sources.push(address);
+        if !local_ips_toward_peers.contains(&address) {
+            local_ips_toward_peers.push(address);
         }
     }
     // Among equals, the first wins.
-    peer_route_sources.sort_by_key(|address| (!is_family_responsive(address), !allowlist.accepts(*address)));
-    if let Some(address) = peer_route_sources.first() {
+    local_ips_toward_peers.sort_by_key(|address| (!is_family_responsive(address), !allowlist.accepts(*address)));
+    if let Some(address) = local_ips_toward_peers.first() {
         return Ok(*address);
     }
     let usable = || interface_ips.iter().filter(|local| local.is_usable());
@@ -232,13 +235,13 @@ fn choose_automatically(
         (true, _) | (false, Some(_)) => return Err(AdvertiseError::NoNetwork),
         (false, None) => {}
     }
-    let default_route_sources =
+    let local_ips_on_default_route =
         DEFAULT_ROUTE_PROBE_ADDRESSES.iter().filter_map(|text| source(text.parse().ok()?)).filter(is_suitable);
-    let default_route_candidates =
-        default_route_sources.filter(|address| link_state_of(*address) == Some(LinkState::External));
+    let external_ips_on_default_route =
+        local_ips_on_default_route.filter(|address| link_state_of(*address) == Some(LinkState::External));
     let external_addresses =
         usable().filter(|local| local.link_state == LinkState::External).map(|local| local.address);
-    let mut candidates: Vec<IpAddr> = default_route_candidates.chain(external_addresses).collect();
+    let mut candidates: Vec<IpAddr> = external_ips_on_default_route.chain(external_addresses).collect();
     // A host that had a better address waits for it, since a lost lease usually returns.
     if current_address.is_none() {
         candidates.extend(usable().map(|local| local.address));
@@ -454,11 +457,11 @@ mod tests {
     }
 
     #[test]
-    fn switches_away_from_silent_address_family() {
+    fn advertises_other_address_family_if_one_gets_no_replies() {
         let peers = parse_addresses(&["10.0.0.9:1288", "[fd00::9]:1288"]);
         let current_address = "10.0.0.5".parse().ok();
         let with_silent_family = |with_silent_family| AddressRequirements {
-            silent_family: with_silent_family,
+            unresponsive_family: with_silent_family,
             current_address,
             peers: &peers,
             ..AddressRequirements::default()
@@ -499,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn secondary_addresses_exclude_unusable_ones() {
+    fn unusable_addresses_are_not_advertised_as_secondary() {
         let secondary = secondary_addresses(&parse_local_addresses(LAB_INTERFACES), "10.0.0.5".parse().unwrap());
         assert_eq!(secondary, ["10.1.0.5", "fd00::5"].map(|text| text.parse::<IpAddr>().unwrap()));
         assert_eq!(

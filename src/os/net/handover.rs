@@ -18,21 +18,21 @@ use crate::os::process::privileges;
 
 /// How long the keeper waits. ssh asks for the connection soon after it starts, later on a busy machine. A late caller
 /// opens its own connection. sshd waits twice as long (LoginGraceTime).
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
+const SOCKET_PASSING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The prefix of each keeper's socket name.
 const SOCKET_NAME_PREFIX: &str = "peermon-connection-";
 
 /// The connection to a keeper that is about to start.
 #[derive(Debug)]
-pub struct ConnectionKeeperHandle {
+pub struct SocketPassingHelper {
     /// The socket name to give to the receiver.
     pub name: String,
     stream: UnixStream,
 }
 
-impl ConnectionKeeperHandle {
-    /// Also returns the listener, which becomes the keeper's standard output for [`run_connection_keeper`].
+impl SocketPassingHelper {
+    /// Also returns the listener, which becomes the keeper's standard output for [`hold_connection_until_taken`].
     pub fn new() -> io::Result<(Self, OwnedFd)> {
         let name = format!("{:016x}{:016x}", entropy::random_u64(), entropy::random_u64());
         let listener = UnixListener::bind_addr(&socket_address(&name)?)?;
@@ -48,7 +48,7 @@ impl ConnectionKeeperHandle {
 }
 
 /// Receives a connection on `listener` and holds it until it is taken.
-pub fn run_connection_keeper(listener: OwnedFd) -> io::Result<()> {
+pub fn hold_connection_until_taken(listener: OwnedFd) -> io::Result<()> {
     let listener = UnixListener::from(listener);
     listener.set_nonblocking(true)?;
     let descriptor = receive_descriptor(accept(&listener)?.as_fd())?;
@@ -56,12 +56,12 @@ pub fn run_connection_keeper(listener: OwnedFd) -> io::Result<()> {
 }
 
 /// Fetches the connection from the named keeper and passes it on through the socket `destination`.
-pub fn forward_from_keeper(name: &str, destination: BorrowedFd<'_>) -> io::Result<()> {
-    let keeper = UnixStream::connect_addr(&socket_address(name)?)?;
-    if !is_same_user(&keeper)? {
+pub fn forward_connection_from_helper(name: &str, destination: BorrowedFd<'_>) -> io::Result<()> {
+    let helper = UnixStream::connect_addr(&socket_address(name)?)?;
+    if !is_same_user(&helper)? {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the socket belongs to another user"));
     }
-    send_descriptor(destination, receive_descriptor(keeper.as_fd())?)
+    send_descriptor(destination, receive_descriptor(helper.as_fd())?)
 }
 
 /// Passes `connection` on through the socket `destination`.
@@ -80,7 +80,7 @@ fn is_same_user(stream: &UnixStream) -> io::Result<bool> {
 
 /// Accepts the next connection from this user.
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
-    let deadline = Instant::now() + HANDOVER_TIMEOUT;
+    let deadline = Instant::now() + SOCKET_PASSING_TIMEOUT;
     loop {
         match listener.accept() {
             Ok((stream, _)) if is_same_user(&stream)? => return Ok(stream),
@@ -133,13 +133,13 @@ mod tests {
     fn tcp_connection_works_after_descriptor_passing() {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let connection = TcpStream::connect(server.local_addr().unwrap()).unwrap();
-        let (handle, listener) = ConnectionKeeperHandle::new().unwrap();
-        let keeper = thread::spawn(move || run_connection_keeper(listener));
+        let (handle, listener) = SocketPassingHelper::new().unwrap();
+        let helper = thread::spawn(move || hold_connection_until_taken(listener));
         handle.send_connection(connection.as_fd()).unwrap();
         drop(connection);
         let (destination, receiver) = UnixStream::pair().unwrap();
-        forward_from_keeper(&handle.name, destination.as_fd()).unwrap();
-        keeper.join().unwrap().unwrap();
+        forward_connection_from_helper(&handle.name, destination.as_fd()).unwrap();
+        helper.join().unwrap().unwrap();
         let received_fd = receive_descriptor(receiver.as_fd()).unwrap();
         let path = format!("/proc/self/fd/{received_fd}");
         assert!(std::fs::read_link(path).unwrap().to_string_lossy().starts_with("socket:"));
@@ -150,14 +150,14 @@ mod tests {
     }
 
     #[test]
-    fn helper_exits_if_dropped_without_a_connection() {
-        let (handle, listener) = ConnectionKeeperHandle::new().unwrap();
-        let keeper = thread::spawn(move || run_connection_keeper(listener));
+    fn socket_helper_exits_if_it_is_sent_no_connection() {
+        let (handle, listener) = SocketPassingHelper::new().unwrap();
+        let helper = thread::spawn(move || hold_connection_until_taken(listener));
         let name = handle.name.clone();
         drop(handle);
-        assert_eq!(keeper.join().unwrap().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        assert_eq!(helper.join().unwrap().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
         let (destination, _from) = UnixStream::pair().unwrap();
-        assert!(forward_from_keeper(&name, destination.as_fd()).is_err());
+        assert!(forward_connection_from_helper(&name, destination.as_fd()).is_err());
     }
 
     #[test]

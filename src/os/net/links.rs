@@ -25,7 +25,7 @@ pub struct Link {
     has_carrier: bool,
     is_bridge: bool,
     /// Whether it could be the endpoint of a container or virtual machine: it has neither hardware nor a lower device.
-    is_virtual_endpoint: bool,
+    may_be_vm_or_container_link: bool,
     /// The bridge that it is a port of.
     master: Option<String>,
 }
@@ -76,7 +76,7 @@ pub fn link_state(name: &str, links: &[Link]) -> LinkState {
     let mut ports = links.iter().filter(|port| port.master.as_deref() == Some(name)).peekable();
     if ports.peek().is_none() {
         LinkState::Disconnected
-    } else if ports.all(|port| port.is_virtual_endpoint) {
+    } else if ports.all(|port| port.may_be_vm_or_container_link) {
         LinkState::HostInternal
     } else {
         state_implied_by_name
@@ -100,14 +100,14 @@ fn read_link_info(dir: &Path) -> Option<Link> {
         // Many interfaces without a cable report an unknown state.
         has_carrier: matches!(&*read("operstate"), "up" | "unknown"),
         is_bridge: dir.join("bridge").is_dir(),
-        is_virtual_endpoint: is_virtual_endpoint(dir, &read("uevent"), &read("iflink")),
+        may_be_vm_or_container_link: may_be_vm_or_container_link(dir, &read("uevent"), &read("iflink")),
         master: master.and_then(|master| Some(master.file_name()?.to_str()?.to_owned())),
     })
 }
 
 /// A `veth` end, `tun`, `tap` or `dummy` has no device type, whereas a bond, VLAN or VXLAN has one. A `team` has lower
 /// devices, and a tunnel's other end is not on this host.
-fn is_virtual_endpoint(dir: &Path, uevent: &str, iflink: &str) -> bool {
+fn may_be_vm_or_container_link(dir: &Path, uevent: &str, iflink: &str) -> bool {
     let is_virtual = fs::canonicalize(dir).is_ok_and(|path| path.starts_with("/sys/devices/virtual"));
     let has_lower_device = || {
         let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
@@ -125,7 +125,7 @@ mod tests {
             name: name.to_owned(),
             has_carrier,
             is_bridge: kind == "bridge",
-            is_virtual_endpoint: kind == "end",
+            may_be_vm_or_container_link: kind == "end",
             master: Some(master.to_owned()).filter(|master| !master.is_empty()),
             ..Link::default()
         }

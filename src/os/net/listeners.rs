@@ -23,11 +23,11 @@ pub struct Listener {
 /// The users whose sockets would accept a connection to `address`. There is usually one, or none if the kernel hides
 /// the socket.
 pub fn listener_uids(address: SocketAddr) -> io::Result<Vec<u32>> {
-    Ok(find(address)?.iter().map(|listener| listener.uid).collect())
+    Ok(find_listeners(address)?.iter().map(|listener| listener.uid).collect())
 }
 
 /// The listeners that would accept a connection to `address`. This does not connect, so they notice nothing.
-pub fn find(address: SocketAddr) -> io::Result<Vec<Listener>> {
+pub fn find_listeners(address: SocketAddr) -> io::Result<Vec<Listener>> {
     Ok(find_listeners_in(&tcp_sockets()?, address))
 }
 
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn exact_listener_wins_over_wildcard() {
+    fn listener_on_exact_address_is_preferred_to_wildcard() {
         assert_listener_uids("127.0.0.1:1981", &[1000]);
         assert_listener_uids("127.0.0.2:1981", &[1001]);
     }
@@ -167,9 +167,9 @@ mod tests {
     fn counts_pending_connections() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        assert_eq!(find(address).unwrap()[0].pending_connections, 0);
+        assert_eq!(find_listeners(address).unwrap()[0].pending_connections, 0);
         let _pending = [(); 2].map(|()| std::net::TcpStream::connect(address).unwrap());
-        let listeners = find(address).unwrap();
+        let listeners = find_listeners(address).unwrap();
         assert_eq!(listeners.iter().map(|found| found.pending_connections).collect::<Vec<_>>(), [2]);
         let holder = crate::os::process::processes::find_socket_holder(listeners[0].inode).unwrap();
         assert_eq!(holder.pid, std::process::id());

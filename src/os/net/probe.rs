@@ -103,13 +103,13 @@ pub fn find_first_responsive(
     mut target: impl FnMut(usize) -> ProbeTarget,
     on_retry: impl FnOnce(&[ProbeResult]),
 ) -> ProbeOutcome {
-    let mut race = ConnectionRace::new(count);
+    let mut race = ParallelProbes::new(count);
     let indices: Vec<usize> = (0..count).collect();
     let mut connection = race.run(&indices, &mut target);
     let started = Instant::now();
     let mut on_retry = Some(on_retry);
     let mut pause = INITIAL_RETRY_PAUSE;
-    while race.is_undecided() && started.elapsed() < RETRY_TIME_LIMIT {
+    while race.is_no_host_chosen() && started.elapsed() < RETRY_TIME_LIMIT {
         let was_closed = |index: &usize| matches!(race.results[*index], ProbeResult::Closed(_));
         let retry_indices: Vec<usize> = indices.iter().copied().filter(was_closed).collect();
         if retry_indices.is_empty() {
@@ -133,7 +133,7 @@ fn jittered(pause: Duration) -> Duration {
 }
 
 /// The state of all attempts.
-struct ConnectionRace {
+struct ParallelProbes {
     results: Vec<ProbeResult>,
     /// The target of each host that has had its turn.
     targets: Vec<Option<ProbeTarget>>,
@@ -146,7 +146,7 @@ struct ProbeQueue<'a> {
     /// The remaining addresses of the current host.
     addresses: VecDeque<(usize, SocketAddr)>,
     /// The host to choose if no better one responds.
-    fallback: Option<usize>,
+    fallback_host_index: Option<usize>,
     target: &'a mut dyn FnMut(usize) -> ProbeTarget,
 }
 
@@ -156,38 +156,38 @@ impl ProbeQueue<'_> {
     }
 }
 
-impl ConnectionRace {
+impl ParallelProbes {
     fn new(count: usize) -> Self {
         Self { results: vec![ProbeResult::NotTried; count], targets: vec![None; count], attempts: Vec::new() }
     }
 
     /// Whether no host has been chosen yet.
-    fn is_undecided(&self) -> bool {
+    fn is_no_host_chosen(&self) -> bool {
         !self.results.contains(&ProbeResult::Chosen)
     }
 
     /// Tries the hosts at these indices once.
     fn run(&mut self, indices: &[usize], target: &mut dyn FnMut(usize) -> ProbeTarget) -> Option<TcpStream> {
         let indices = indices.iter().copied().collect();
-        let mut queue = ProbeQueue { indices, addresses: VecDeque::new(), fallback: None, target };
+        let mut queue = ProbeQueue { indices, addresses: VecDeque::new(), fallback_host_index: None, target };
         loop {
             if self.attempts.iter().filter(|attempt| attempt.is_connected).count() >= OPEN_CONNECTIONS_MAX {
                 queue.indices.clear();
                 queue.addresses.clear();
             }
             if !queue.is_empty() && self.next_attempt_at().is_none_or(|due| due <= Instant::now()) {
-                self.start_next(&mut queue);
+                self.start_next_attempt(&mut queue);
             } else if self.attempts.is_empty() {
-                if let Some(index) = queue.fallback {
+                if let Some(index) = queue.fallback_host_index {
                     self.results[index] = ProbeResult::Chosen;
                 }
                 return None;
             } else {
                 let has_alternative = !queue.is_empty()
-                    || queue.fallback.is_some()
+                    || queue.fallback_host_index.is_some()
                     || self.attempts.iter().any(|attempt| attempt.is_connected);
                 let connect_timeout = if has_alternative { ATTEMPT_TIMEOUT } else { LAST_ATTEMPT_TIMEOUT };
-                self.wait(queue.is_empty(), connect_timeout);
+                self.wait_for_next_event(queue.is_empty(), connect_timeout);
                 if let Some(attempt) = self.choose_responsive_connection(queue.is_empty(), connect_timeout) {
                     self.attempts.clear();
                     self.results[attempt.index] = ProbeResult::Chosen;
@@ -203,7 +203,7 @@ impl ConnectionRace {
     }
 
     /// Moves on to the next address or the next host.
-    fn start_next(&mut self, queue: &mut ProbeQueue<'_>) {
+    fn start_next_attempt(&mut self, queue: &mut ProbeQueue<'_>) {
         if let Some((index, address)) = queue.addresses.pop_front() {
             match ProbeConnection::start(index, address) {
                 Ok(attempt) => {
@@ -219,7 +219,7 @@ impl ConnectionRace {
                 }
                 ProbeTarget::Unreachable => self.results[index] = ProbeResult::Unreachable,
                 ProbeTarget::SkipProbe => {
-                    queue.fallback = Some(index);
+                    queue.fallback_host_index = Some(index);
                     // Do not try worse hosts.
                     queue.indices.clear();
                 }
@@ -228,11 +228,15 @@ impl ConnectionRace {
     }
 
     /// Chooses a host that sent a banner or, if `is_last`, one that still holds its connection.
-    fn choose_responsive_connection(&mut self, is_last: bool, connect_timeout: Duration) -> Option<ProbeConnection> {
+    fn choose_responsive_connection(
+        &mut self,
+        is_last_attempt: bool,
+        connect_timeout: Duration,
+    ) -> Option<ProbeConnection> {
         let mut position = 0;
         while position < self.attempts.len() {
             let attempt = &mut self.attempts[position];
-            match attempt.progress() {
+            match attempt.check_progress() {
                 ConnectionProgress::Pending => position += 1,
                 ConnectionProgress::BannerReceived => return Some(self.attempts.remove(position)),
                 ConnectionProgress::Connected => {
@@ -252,16 +256,16 @@ impl ConnectionRace {
         let has_timed_out = |attempt: &ProbeConnection| attempt.deadline(connect_timeout) <= now;
         self.attempts.retain(|attempt| attempt.is_connected || !has_timed_out(attempt));
         // A slow host is better than none, and ssh will keep waiting.
-        (is_last && !self.attempts.is_empty() && self.attempts.iter().all(has_timed_out))
+        (is_last_attempt && !self.attempts.is_empty() && self.attempts.iter().all(has_timed_out))
             .then(|| self.attempts.remove(0))
     }
 
     /// Waits for an event on a connection, a timeout or the next attempt.
-    fn wait(&self, is_last: bool, connect_timeout: Duration) {
+    fn wait_for_next_event(&self, is_last_attempt: bool, connect_timeout: Duration) {
         let now = Instant::now();
         let deadlines =
             self.attempts.iter().map(|attempt| attempt.deadline(connect_timeout)).filter(|deadline| *deadline > now);
-        let wake_at = deadlines.chain(self.next_attempt_at().filter(|_| !is_last)).min();
+        let wake_at = deadlines.chain(self.next_attempt_at().filter(|_| !is_last_attempt)).min();
         let mut timeout = wake_at.map_or(Duration::ZERO, |wake_at| wake_at.saturating_duration_since(now));
         if self.attempts.iter().any(|attempt| attempt.has_partial_banner) {
             // Data that is already buffered would end the wait immediately.
@@ -285,7 +289,7 @@ struct ProbeConnection {
     /// Whether part of a banner has arrived.
     has_partial_banner: bool,
     /// The text received instead of a banner.
-    preamble: Vec<u8>,
+    pre_banner_bytes: Vec<u8>,
 }
 
 /// The progress of a connection.
@@ -303,8 +307,15 @@ impl ProbeConnection {
             Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        let (started, preamble) = (Instant::now(), Vec::new());
-        Ok(Self { index, stream: socket.into(), started, is_connected: false, has_partial_banner: false, preamble })
+        let (started, pre_banner_bytes) = (Instant::now(), Vec::new());
+        Ok(Self {
+            index,
+            stream: socket.into(),
+            started,
+            is_connected: false,
+            has_partial_banner: false,
+            pre_banner_bytes,
+        })
     }
 
     /// The end of the wait for the connection or, once it is established, for the banner.
@@ -316,7 +327,7 @@ impl ProbeConnection {
         PollFd::new(self.stream.as_fd(), if self.is_connected { PollFlags::POLLIN } else { PollFlags::POLLOUT })
     }
 
-    fn progress(&mut self) -> ConnectionProgress {
+    fn check_progress(&mut self) -> ConnectionProgress {
         if self.is_connected {
             return self.peek_banner().unwrap_or_else(|_| self.progress_after_close());
         }
@@ -339,10 +350,10 @@ impl ProbeConnection {
                 length => length?,
             };
             let peeked = &peeked[..length];
-            if peeked.is_empty() || self.preamble.len() > PRE_BANNER_BYTES_MAX {
+            if peeked.is_empty() || self.pre_banner_bytes.len() > PRE_BANNER_BYTES_MAX {
                 return Ok(self.progress_after_close());
             }
-            let is_line_start = self.preamble.last().is_none_or(|last| *last == b'\n');
+            let is_line_start = self.pre_banner_bytes.last().is_none_or(|last| *last == b'\n');
             if is_line_start && peeked.starts_with(BANNER_PREFIX) {
                 return Ok(ConnectionProgress::BannerReceived);
             }
@@ -353,13 +364,13 @@ impl ProbeConnection {
             let line_length = peeked.iter().position(|byte| *byte == b'\n').map_or(length, |end| end + 1);
             let mut line = vec![0; line_length];
             self.stream.read_exact(&mut line)?;
-            self.preamble.extend(line);
+            self.pre_banner_bytes.extend(line);
         }
     }
 
     fn progress_after_close(&self) -> ConnectionProgress {
-        let preamble = String::from_utf8_lossy(&self.preamble);
-        let line = preamble.lines().next().unwrap_or_default().trim();
+        let pre_banner_bytes = String::from_utf8_lossy(&self.pre_banner_bytes);
+        let line = pre_banner_bytes.lines().next().unwrap_or_default().trim();
         ConnectionProgress::Ended(ProbeResult::Closed(line.chars().take(SERVER_MESSAGE_LEN_MAX).collect()))
     }
 }
@@ -422,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn first_host_with_banner_wins_and_banner_stays_unread() {
+    fn chooses_first_host_with_ssh_banner_and_leaves_it_unread() {
         let outcome = race(&to_targets(&[spawn_server_that_sends(1, &["SSH-2.0-x\r\n"]), closed_port()]));
         assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
         let mut banner = [0; 11];
@@ -442,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn skips_refusing_closing_and_silent_hosts() {
+    fn skips_hosts_that_refuse_close_or_ignore_connections() {
         let (listener, _backlog, silent) = silent_server();
         let overloaded = spawn_server_that_closes(2, "Not allowed at this time\r\n");
         let (closes_silently, healthy) =
@@ -463,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn host_without_banner_is_last_resort() {
+    fn host_without_ssh_banner_is_chosen_only_as_last_resort() {
         let outcome =
             race(&to_targets(&[spawn_server_that_sends(1, &[]), spawn_server_that_sends(2, &["SSH-2.0-x\r\n"])]));
         assert_eq!(outcome.results, [ProbeResult::NoBanner, ProbeResult::Chosen]);
@@ -501,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn host_needing_no_probe_is_chosen_in_rank_order() {
+    fn host_exempt_from_probing_is_chosen_if_better_hosts_fail() {
         let outcome = race(&[ProbeTarget::SkipProbe, ProbeTarget::Addresses(vec![closed_port()])]);
         assert_eq!(
             (outcome.results, outcome.connection.is_none()),
@@ -523,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn last_host_survives_a_lost_syn() {
+    fn only_remaining_host_is_chosen_despite_a_lost_syn_packet() {
         let (listener, backlog, address) = silent_server();
         let server = thread::spawn(move || {
             // The full backlog drops the first SYN.

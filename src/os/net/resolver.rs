@@ -21,7 +21,8 @@ pub struct PendingNameLookups(Receiver<ResolvedName>);
 impl PendingNameLookups {
     /// Starts to resolve `names` concurrently.
     pub fn start(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let ((name_sender, pending), (sender, answers)) = (channel::unbounded::<String>(), channel::unbounded());
+        let ((name_sender, pending), (sender, wait_for_answers)) =
+            (channel::unbounded::<String>(), channel::unbounded());
         for name in names {
             // The receiver is still in scope.
             let _ = name_sender.send(name.into());
@@ -35,11 +36,11 @@ impl PendingNameLookups {
                 })
             });
         }
-        Self(answers)
+        Self(wait_for_answers)
     }
 
     /// The answers that arrive within `timeout`. The ports are zero.
-    pub fn answers(self, timeout: Duration) -> impl Iterator<Item = ResolvedName> {
+    pub fn wait_for_answers(self, timeout: Duration) -> impl Iterator<Item = ResolvedName> {
         let deadline = Instant::now() + timeout;
         std::iter::from_fn(move || self.0.recv_deadline(deadline).ok())
     }
@@ -47,7 +48,7 @@ impl PendingNameLookups {
     /// The addresses that are found within `timeout`; empty on failure.
     #[must_use]
     pub fn addresses(self, timeout: Duration) -> Vec<IpAddr> {
-        self.answers(timeout).flat_map(|(_, result)| canonical_ips(result)).collect()
+        self.wait_for_answers(timeout).flat_map(|(_, result)| canonical_ips(result)).collect()
     }
 }
 
@@ -55,7 +56,10 @@ impl PendingNameLookups {
 /// `timeout`.
 #[must_use]
 pub fn resolve_all(names: BTreeSet<String>, timeout: Duration) -> BTreeMap<String, Vec<IpAddr>> {
-    PendingNameLookups::start(names).answers(timeout).map(|(name, result)| (name, canonical_ips(result))).collect()
+    PendingNameLookups::start(names)
+        .wait_for_answers(timeout)
+        .map(|(name, result)| (name, canonical_ips(result)))
+        .collect()
 }
 
 fn canonical_ips(result: io::Result<Vec<SocketAddr>>) -> Vec<IpAddr> {

@@ -61,10 +61,10 @@ impl Route {
 
 /// The addresses of all interfaces that are up, with their interface names. Each interface's source address comes
 /// first.
-pub(super) fn addresses() -> Vec<(String, IpAddr)> {
+pub(super) fn interface_addresses() -> Vec<(String, IpAddr)> {
     let routes: Vec<Route> = read_proc_net_file("route").lines().filter_map(Route::parse).collect();
-    let sources: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source_address).collect();
-    let v4 = assign_interfaces(parse_local_v4(&read_proc_net_file("fib_trie")), &routes, &sources).into_iter();
+    let source_addresses: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source_address).collect();
+    let v4 = assign_interfaces(parse_local_v4(&read_proc_net_file("fib_trie")), &routes, &source_addresses).into_iter();
     let v6 = read_proc_net_file("if_inet6");
     let v6 = v6.lines().filter_map(parse_inet6_line).map(|(interface, address, _)| (interface, address.into()));
     v4.map(|(interface, address)| (interface, address.into())).chain(v6).collect()
@@ -72,7 +72,7 @@ pub(super) fn addresses() -> Vec<(String, IpAddr)> {
 
 /// The subnets of the interfaces that are up, each as an address and a prefix length.
 #[must_use]
-pub fn networks() -> Vec<(IpAddr, u8)> {
+pub fn interface_subnets() -> Vec<(IpAddr, u8)> {
     parse_networks(
         &parse_local_v4(&read_proc_net_file("fib_trie")),
         &read_proc_net_file("route"),
@@ -132,14 +132,14 @@ fn parse_local_v4(trie: &str) -> Vec<Ipv4Addr> {
 fn assign_interfaces(
     local_addresses: Vec<Ipv4Addr>,
     routes: &[Route],
-    sources: &[Option<Ipv4Addr>],
+    source_addresses: &[Option<Ipv4Addr>],
 ) -> Vec<(String, Ipv4Addr)> {
     let mut assigned: Vec<(bool, String, Ipv4Addr)> = Vec::new();
     for address in local_addresses {
         let score = |route: &Route, source| {
             (source == Some(address), route.is_directly_connected_to(address), route.prefix_length())
         };
-        let scored = routes.iter().zip(sources).map(|(route, source)| (score(route, *source), route));
+        let scored = routes.iter().zip(source_addresses).map(|(route, source)| (score(route, *source), route));
         // Among equals, the first wins.
         let best = scored
             .rev()
@@ -163,15 +163,15 @@ mod tests {
 
     const ROUTE_HEADER: &str = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT";
 
-    fn hex(address: [u8; 4]) -> String {
+    fn to_proc_hex(address: [u8; 4]) -> String {
         format!("{:08X}", u32::from_ne_bytes(address))
     }
 
     #[test]
     fn lists_only_subnets_with_a_local_address() {
-        let (lab, gateway) = (hex([192, 0, 2, 0]), hex([192, 0, 2, 1]));
-        let blackhole = hex([198, 51, 100, 0]);
-        let (mask_24, mask_1) = (hex([255, 255, 255, 0]), hex([128, 0, 0, 0]));
+        let (lab, gateway) = (to_proc_hex([192, 0, 2, 0]), to_proc_hex([192, 0, 2, 1]));
+        let blackhole = to_proc_hex([198, 51, 100, 0]);
+        let (mask_24, mask_1) = (to_proc_hex([255, 255, 255, 0]), to_proc_hex([128, 0, 0, 0]));
         let v4 = format!(
             "{ROUTE_HEADER}\neth0 00000000 {gateway} 0003 0 0 0 00000000 0 0 0\neth0 {lab} 00000000 0001 0 0 0 {mask_24} 0 0 0\n\
              wg0 00000000 00000000 0001 0 0 0 {mask_1} 0 0 0\n* {blackhole} 00000000 0001 0 0 0 {mask_24} 0 0 0\n"
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn address_maps_to_interface_by_source_then_subnet() {
+    fn interface_of_address_is_found_by_route_source_or_subnet() {
         let route = |interface: &str, network: [u8; 4], gateway: [u8; 4], mask: [u8; 4]| Route {
             interface: interface.to_owned(),
             network: network.into(),
@@ -200,11 +200,11 @@ mod tests {
             route("ens4", [10, 1, 0, 1], unspecified, mask_32),
             route("wide", [10, 0, 0, 0], unspecified, [255, 0, 0, 0]),
         ];
-        let sources = [[10, 0, 0, 5], [10, 0, 0, 5], [10, 0, 0, 6], [10, 1, 0, 2], [10, 9, 0, 1]];
-        let sources = sources.map(|address| Some(Ipv4Addr::from(address)));
+        let source_addresses = [[10, 0, 0, 5], [10, 0, 0, 5], [10, 0, 0, 6], [10, 1, 0, 2], [10, 9, 0, 1]];
+        let source_addresses = source_addresses.map(|address| Some(Ipv4Addr::from(address)));
         let local_addresses =
             [[10, 0, 0, 4], [10, 0, 0, 5], [10, 0, 0, 6], [10, 1, 0, 2], [10, 9, 0, 1], [127, 0, 0, 1]];
-        let found = assign_interfaces(local_addresses.map(Ipv4Addr::from).to_vec(), &routes, &sources);
+        let found = assign_interfaces(local_addresses.map(Ipv4Addr::from).to_vec(), &routes, &source_addresses);
         let found: Vec<String> = found.iter().map(|(interface, address)| format!("{interface} {address}")).collect();
         assert_eq!(
             found,

@@ -11,7 +11,7 @@ use crate::os::clock;
 /// Reading a table of this many connections takes 10 ms. Reads may use at most a tenth of the time, so that a user with
 /// ten thousand connections cannot starve other clients.
 const LARGE_TCP_TABLE_ENTRIES: usize = 5_000;
-const PAUSE_TO_READ_TIME_RATIO: u32 = 10;
+const TABLE_READ_BACKOFF_FACTOR: u32 = 10;
 
 /// No table is read before this time on the process's clock.
 static NEXT_TABLE_READ_TIME: AtomicI64 = AtomicI64::new(i64::MIN);
@@ -40,7 +40,7 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     if entries.len() >= LARGE_TCP_TABLE_ENTRIES {
         let now = clock::now();
         NEXT_TABLE_READ_TIME
-            .store(now.after(now.since(started) * PAUSE_TO_READ_TIME_RATIO).as_micros(), Ordering::Relaxed);
+            .store(now.after(now.since(started) * TABLE_READ_BACKOFF_FACTOR).as_micros(), Ordering::Relaxed);
     }
     user
 }

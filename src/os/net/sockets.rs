@@ -36,7 +36,7 @@ const DATAGRAM_BUFFER_SIZE: usize = 2048;
 
 /// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
 /// nothing.
-const BACKLOG_QUEUE_DELAY_MIN: Duration = Duration::from_millis(1);
+const MIN_DELAY_INDICATING_BACKLOG: Duration = Duration::from_millis(1);
 
 /// Where to listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,7 +168,7 @@ impl GossipSockets {
 
     /// Passes up to `limit` datagrams from each ready socket to `on_event`, without blocking. `is_ready` indexes
     /// [`Self::descriptors`]. Datagrams that arrived within the last millisecond may be left for the next call.
-    pub fn receive(
+    pub fn receive_datagrams(
         &self,
         buffer: &mut ReceiveBuffer,
         limit: usize,
@@ -176,7 +176,7 @@ impl GossipSockets {
         mut on_event: impl FnMut(SocketEvent<'_>),
     ) {
         for (_, socket) in self.all_sockets().enumerate().filter(|(index, _)| is_ready(*index)) {
-            socket.receive(buffer, limit, &mut on_event);
+            socket.receive_datagrams(buffer, limit, &mut on_event);
         }
     }
 
@@ -257,10 +257,10 @@ impl GossipSocket {
         family.ok_or_else(|| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))
     }
 
-    fn receive(&self, buffer: &mut ReceiveBuffer, limit: usize, on_event: &mut impl FnMut(SocketEvent<'_>)) {
+    fn receive_datagrams(&self, buffer: &mut ReceiveBuffer, limit: usize, on_event: &mut impl FnMut(SocketEvent<'_>)) {
         for _ in 0..limit {
-            match self.receive_one(buffer, on_event) {
-                Ok(Some(queue_delay)) if queue_delay < BACKLOG_QUEUE_DELAY_MIN => return,
+            match self.receive_one_datagram(buffer, on_event) {
+                Ok(Some(queue_delay)) if queue_delay < MIN_DELAY_INDICATING_BACKLOG => return,
                 Err(Errno::EAGAIN) => return,
                 // Other errors are interruptions, or concern an earlier send and are also in the error queue.
                 Ok(_) | Err(_) => {}
@@ -269,7 +269,7 @@ impl GossipSocket {
     }
 
     /// Returns how long the datagram was queued, if that is known.
-    fn receive_one(
+    fn receive_one_datagram(
         &self,
         buffer: &mut ReceiveBuffer,
         on_event: &mut impl FnMut(SocketEvent<'_>),
@@ -285,8 +285,8 @@ impl GossipSocket {
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::ScmTimestampns(stamp) => {
-                    let arrived = stamp.tv_sec() * 1_000_000 + stamp.tv_nsec() / 1000;
-                    queue_delay = u64::try_from(wall_micros() - arrived).ok().map(Duration::from_micros);
+                    let arrival_micros = stamp.tv_sec() * 1_000_000 + stamp.tv_nsec() / 1000;
+                    queue_delay = u64::try_from(wall_micros() - arrival_micros).ok().map(Duration::from_micros);
                 }
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
                     to = Some(IpAddr::from(Ipv4Addr::from(info.ipi_addr.s_addr.to_ne_bytes())));
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_source_is_address_that_received_request() {
+    fn reply_is_sent_from_the_address_that_received_the_request() {
         let (sockets, port) = bind_free_ports(ListenAddress::All);
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -413,7 +413,7 @@ mod tests {
         peer.send_to(b"hello", destination).unwrap();
         wait_for_input(&sockets);
         let mut received = Vec::new();
-        sockets.receive(
+        sockets.receive_datagrams(
             &mut ReceiveBuffer::default(),
             10,
             |_| true,
@@ -434,7 +434,7 @@ mod tests {
     /// The unreachable addresses reported to `sockets`, with the quoted bytes.
     fn read_port_unreachable_errors(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
         let (mut buffer, mut refusals) = (ReceiveBuffer::default(), Vec::new());
-        sockets.receive(&mut buffer, 10, |_| true, |event| panic!("{event:?}"));
+        sockets.receive_datagrams(&mut buffer, 10, |_| true, |event| panic!("{event:?}"));
         sockets.receive_errors(&mut buffer, 10, |event| match event {
             SocketEvent::Refused { address, original_payload } => refusals.push((address, original_payload.to_vec())),
             SocketEvent::Datagram { .. } => panic!("{event:?}"),
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn error_consumed_by_send_does_not_cause_busy_loop() {
+    fn socket_error_seen_while_sending_causes_no_busy_loop() {
         let (sockets, _) = bind_free_ports(ListenAddress::Only(Ipv4Addr::LOCALHOST.into()));
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();

@@ -21,7 +21,7 @@ pub struct UdpSocket {
 
 /// All visible sockets in this network namespace.
 #[must_use]
-pub fn sockets() -> Vec<UdpSocket> {
+pub fn list_sockets() -> Vec<UdpSocket> {
     let tables = ["/proc/net/udp", "/proc/net/udp6"].map(|file| fs::read_to_string(file).unwrap_or_default());
     tables.iter().flat_map(|table| parse_sockets(table)).collect()
 }
@@ -75,7 +75,7 @@ pub struct UdpCounters {
 
 /// The counters of this network namespace.
 #[must_use]
-pub fn counters() -> UdpCounters {
+pub fn read_counters() -> UdpCounters {
     parse_counters(&fs::read_to_string("/proc/net/snmp").unwrap_or_default())
 }
 
@@ -112,13 +112,13 @@ mod tests {
         let address = socket.local_addr().unwrap();
         let flood = Socket::bind("127.0.0.1:0").unwrap();
         let found =
-            || sockets().into_iter().find(|found| (found.address, found.port) == (address.ip(), address.port()));
+            || list_sockets().into_iter().find(|found| (found.address, found.port) == (address.ip(), address.port()));
         assert_eq!(found().map(|found| (found.uid, found.dropped_datagrams)), Some((current_uid(), 0)));
         for _ in 0..100 {
             flood.send_to(&[0; 1_000], address).unwrap();
         }
         assert!(found().unwrap().dropped_datagrams > 0);
-        assert!(counters().receive_buffer_drops > 0);
+        assert!(read_counters().receive_buffer_drops > 0);
     }
 
     #[test]

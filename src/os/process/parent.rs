@@ -13,7 +13,7 @@ use crate::os::to_io_error;
 
 /// The process that started this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parent {
+pub struct ParentProcess {
     /// Its id and start time.
     pub identity: ProcessIdentity,
     /// Its executable, if that is visible.
@@ -24,7 +24,7 @@ pub struct Parent {
     pub arguments: Vec<OsString>,
 }
 
-impl Parent {
+impl ParentProcess {
     /// The parent of this process.
     pub fn current() -> io::Result<Self> {
         let process = Process::new(nix::unistd::getppid().as_raw()).map_err(to_io_error)?;
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn finds_parent_process() {
-        let parent = Parent::current().unwrap();
+        let parent = ParentProcess::current().unwrap();
         assert_eq!(parent.identity.pid.cast_signed(), nix::unistd::getppid().as_raw());
         assert!(parent.executable.is_some() && !parent.name.is_empty() && parent.identity.is_running(), "{parent:?}");
     }

@@ -109,11 +109,11 @@ pub enum MemoryProtection {
 /// Applies the protection. A failure does not stop the daemon.
 pub fn protect_memory(protection: MemoryProtection) {
     // A limit of one byte disables dumps, including those piped to a program (core(5)).
-    let lowest_limit = |(_, hard): (u64, u64)| hard.min(1);
+    let core_dump_limit = |(_, hard): (u64, u64)| hard.min(1);
     if let Ok(limits) = getrlimit(Resource::RLIMIT_CORE)
-        && limits != (lowest_limit(limits), lowest_limit(limits))
+        && limits != (core_dump_limit(limits), core_dump_limit(limits))
     {
-        let _ = setrlimit(Resource::RLIMIT_CORE, lowest_limit(limits), lowest_limit(limits));
+        let _ = setrlimit(Resource::RLIMIT_CORE, core_dump_limit(limits), core_dump_limit(limits));
     }
     match protection {
         MemoryProtection::Full => drop(prctl::set_dumpable(false)),

@@ -112,7 +112,7 @@ mod tests {
     fn finds_process_that_holds_socket() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        let udp_socket = udp::sockets()
+        let udp_socket = udp::list_sockets()
             .into_iter()
             .find(|udp_socket| (udp_socket.address, udp_socket.port) == (address.ip(), address.port()));
         let holder = find_socket_holder(udp_socket.unwrap().inode).unwrap();

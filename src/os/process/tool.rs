@@ -29,7 +29,7 @@ pub fn capture_output(program: &str, args: &[&str], timeout: Duration) -> Option
     });
     let output = receiver.recv_timeout(timeout).ok();
     // It may close stdout without exiting.
-    let exit_status = output.is_some().then(|| wait_until(&mut child, deadline)).flatten();
+    let exit_status = output.is_some().then(|| wait_for_exit_until(&mut child, deadline)).flatten();
     if exit_status.is_none() {
         let _ = child.kill();
         // Do not wait for it: a process that is blocked in the kernel may never exit.
@@ -40,7 +40,7 @@ pub fn capture_output(program: &str, args: &[&str], timeout: Duration) -> Option
 }
 
 /// The exit status, if it exits in time.
-pub(crate) fn wait_until(child: &mut Child, deadline: Instant) -> Option<ExitStatus> {
+pub(crate) fn wait_for_exit_until(child: &mut Child, deadline: Instant) -> Option<ExitStatus> {
     loop {
         if let Some(status) = child.try_wait().ok()? {
             return Some(status);

@@ -105,7 +105,7 @@ pub struct SelectionCriteria {
 impl SelectionCriteria {
     /// Ranks all available hosts by `policy`.
     #[must_use]
-    pub fn any_host(policy: Policy) -> Self {
+    pub fn allowing_any_host(policy: Policy) -> Self {
         Self { policy, exclude: Vec::new(), exclude_self: None, max_age: None, filters: Vec::new() }
     }
 

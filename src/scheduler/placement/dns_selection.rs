@@ -90,11 +90,11 @@ impl DnsSelection {
         };
         let (best, rest) = distinct.split_at(self.count.min(distinct.len()));
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
-        let mut removals: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
+        let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
         let by_cost = |a: &RankedHost<'_>, b: &RankedHost<'_>| a.cost.total().total_cmp(&b.cost.total());
         additions.sort_by(by_cost);
-        removals.sort_by(by_cost);
-        for removal in removals {
+        published_hosts_to_remove.sort_by(by_cost);
+        for removal in published_hosts_to_remove {
             match additions.last() {
                 Some(worst) if self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total()) => {
                     additions.pop();
@@ -109,7 +109,7 @@ impl DnsSelection {
 
     /// Whether a published host with `cost` is still good enough compared with its replacement.
     fn should_keep_published_host(&self, policy: &Policy, cost: f64, replacement_cost: f64) -> bool {
-        let max_tied_cost = replacement_cost + policy.delta();
+        let max_tied_cost = replacement_cost + policy.tie_tolerance();
         match policy {
             // The best of many hosts have low costs, and 15% of those is less than the load varies in a minute. Without
             // the delta, most runs would change the name (docs/performance.md).
@@ -167,8 +167,8 @@ impl DaemonHealth {
         }
         // The daemon's own metrics are always fresh, so they do not show that it hears its peers.
         let mut others = eligible.iter().filter(|ranked| ranked.host.id != self.local_id).peekable();
-        let only_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
-        only_late.then_some(UnreliableTableReason::AllStale)
+        let are_all_others_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
+        are_all_others_late.then_some(UnreliableTableReason::AllStale)
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
     use crate::scheduler::placement::{SelectionCriteria, rank};
 
-    const POLICY: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
+    const POLICY: Policy = Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
 
     fn selection(count: usize) -> DnsSelection {
         DnsSelection {
@@ -228,7 +228,7 @@ mod tests {
     #[track_caller]
     fn check(policy: Policy, loads: &[f64], published: &[u8], count: usize, expected: &[u8]) {
         let hosts: Vec<HostView> = (1..).zip(loads).map(|(number, load)| host(number, *load)).collect();
-        let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), 1);
         let published = published.iter().map(|number| IpAddr::from([192, 0, 2, *number])).collect();
         let chosen = selection(count).choose(&policy, &ranking.eligible, &published);
         let expected = expected.iter().map(|number| format!("h{number}")).collect();
@@ -236,8 +236,8 @@ mod tests {
     }
 
     #[test]
-    fn published_host_stays_within_15_percent_hysteresis() {
-        let balanced = Policy::Balanced { delta: 0.0 };
+    fn host_stays_in_dns_unless_it_costs_over_15_percent_more() {
+        let balanced = Policy::Balanced { tie_tolerance: 0.0 };
         // The costs are 2, 2.2, 2.3 and 3. A published host may cost up to 2.3 against host 1, and up to 2.53 against
         // host 2.
         check(balanced, &[1.0, 1.2, 1.3, 2.0], &[], 1, &[1]);
@@ -254,9 +254,9 @@ mod tests {
     }
 
     #[test]
-    fn non_balanced_policies_use_delta_as_hysteresis() {
-        check(Policy::Cpu { delta: 0.5 }, &[1.0, 1.5], &[2], 1, &[2]);
-        check(Policy::Cpu { delta: 0.5 }, &[1.0, 1.51], &[2], 1, &[1]);
+    fn other_policies_keep_host_in_dns_within_tie_tolerance() {
+        check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.5], &[2], 1, &[2]);
+        check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.51], &[2], 1, &[1]);
         check(Policy::Random, &[1.0, 1.5, 100.0], &[3], 1, &[3]);
     }
 
@@ -286,7 +286,7 @@ mod tests {
     fn host_without_publishable_address_is_excluded() {
         let loopback = addresses(&["127.0.0.1"]);
         let hosts = [host(1, 1.0), HostView { address: loopback[0], addresses: loopback, ..host(2, 0.0) }];
-        let mut ranking = rank(&hosts, &SelectionCriteria::any_host(POLICY), 1);
+        let mut ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(POLICY), 1);
         selection(2).exclude_unpublishable(&mut ranking);
         assert_eq!(names(&ranking.eligible), ["h1".to_owned()].into());
         assert_eq!(ranking.excluded, [(&hosts[1], ExclusionReason::NoPublishableAddress)]);
@@ -296,7 +296,7 @@ mod tests {
     fn daemons_that_share_an_address_count_as_one_host() {
         let second = HostView { name: "twin".parse().unwrap(), port: 1300, ..host(1, 0.0) };
         let hosts = [host(1, 0.0), second, host(2, 1.0), host(3, 2.0)];
-        let ranking = rank(&hosts, &SelectionCriteria::any_host(Policy::Balanced { delta: 0.0 }), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 1);
         let chosen = selection(2).choose(&POLICY, &ranking.eligible, &BTreeSet::new());
         let chosen: BTreeSet<IpAddr> = chosen.iter().map(|ranked| ranked.host.address).collect();
         assert_eq!(Vec::from_iter(chosen), addresses(&["192.0.2.1", "192.0.2.2"]));
@@ -312,7 +312,7 @@ mod tests {
             interval: Duration::from_secs(20),
         };
         let check_health = |health: DaemonHealth, hosts: &[HostView]| {
-            health.unreliable_table_reason(&rank(hosts, &SelectionCriteria::any_host(POLICY), 1).eligible)
+            health.unreliable_table_reason(&rank(hosts, &SelectionCriteria::allowing_any_host(POLICY), 1).eligible)
         };
         assert_eq!(check_health(health, &[host(1, 0.0), late(2)]), None);
         assert_eq!(
@@ -333,7 +333,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn selection_has_requested_size_and_is_stable(
+        fn dns_host_selection_has_requested_size_and_is_stable(
             loads in proptest::collection::vec(0.0f64..4.0, 0..30),
             published in proptest::collection::btree_set(1u8..40, 0..12),
             count in 1usize..8,
@@ -341,10 +341,10 @@ mod tests {
             hysteresis in 0.0f64..0.5,
             seed in any::<u64>(),
         ) {
-            let policy = Policy::Balanced { delta };
+            let policy = Policy::Balanced { tie_tolerance: delta };
             let dns_selection = DnsSelection { hysteresis, ..selection(count) };
             let hosts: Vec<HostView> = (1..).zip(&loads).map(|(number, load)| host(number, *load)).collect();
-            let ranking = rank(&hosts, &SelectionCriteria::any_host(policy), seed);
+            let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed);
             let published: BTreeSet<IpAddr> = published.iter().map(|number| [192, 0, 2, *number].into()).collect();
             let chosen = dns_selection.choose(&policy, &ranking.eligible, &published);
             prop_assert_eq!(chosen.len(), count.min(hosts.len()));

@@ -116,9 +116,9 @@ impl DecayingCount {
 #[derive(Clone, Copy, Debug, Default)]
 struct UserJobs {
     /// As seen by that user.
-    count_for_owner: DecayingCount,
+    count_seen_by_owner: DecayingCount,
     /// As seen by other users.
-    count_for_other_users: DecayingCount,
+    count_seen_by_other_users: DecayingCount,
 }
 
 /// One user.
@@ -175,23 +175,28 @@ impl PendingJobs {
         // Other users never see more than one job per core.
         let placements: Vec<PlacedJobs> = placements.into_iter().collect();
         let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(job_cap_for_other_users(placed.cores));
-        let share = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
+        let allowed_fraction = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
         self.prune_decayed(now);
         for placed in &placements {
             let jobs = self.jobs.entry(placed.id).or_default().entry(user).or_default();
-            let own_max = OWN_JOBS_PER_CORE_MAX * f64::from(placed.cores.unwrap_or(1));
-            jobs.count_for_owner.add(now, f64::from(placed.count), own_max);
-            jobs.count_for_other_users.add(now, capped_count(placed) * share, job_cap_for_other_users(placed.cores));
+            let own_jobs_max = OWN_JOBS_PER_CORE_MAX * f64::from(placed.cores.unwrap_or(1));
+            jobs.count_seen_by_owner.add(now, f64::from(placed.count), own_jobs_max);
+            jobs.count_seen_by_other_users.add(
+                now,
+                capped_count(placed) * allowed_fraction,
+                job_cap_for_other_users(placed.cores),
+            );
         }
         self.enforce_entry_limit();
-        let advertised = |placed: &PlacedJobs| (placed.id, (capped_count(placed) * share).round() as u8);
-        Ok(placements.iter().map(advertised).filter(|(_, jobs)| *jobs > 0).collect())
+        let advertised_job_count =
+            |placed: &PlacedJobs| (placed.id, (capped_count(placed) * allowed_fraction).round() as u8);
+        Ok(placements.iter().map(advertised_job_count).filter(|(_, jobs)| *jobs > 0).collect())
     }
 
     /// The pending load that `user` sees on host `id`, in hundredths of a job. `remote_jobs` is the load that other
     /// daemons report having placed there.
     #[must_use]
-    pub fn pending_hundredths(
+    pub fn pending_load_hundredths(
         &self,
         now: Timestamp,
         user: UserId,
@@ -200,10 +205,11 @@ impl PendingJobs {
         remote_jobs: f64,
     ) -> u32 {
         let jobs = self.jobs.get(&id);
-        let own_jobs = jobs.and_then(|jobs| jobs.get(&user)).map_or(0.0, |jobs| jobs.count_for_owner.remaining(now));
+        let own_jobs =
+            jobs.and_then(|jobs| jobs.get(&user)).map_or(0.0, |jobs| jobs.count_seen_by_owner.remaining(now));
         let other_users = jobs.into_iter().flatten().filter(|(other, _)| **other != user);
         let others: f64 =
-            other_users.map(|(_, jobs)| jobs.count_for_other_users.remaining(now)).sum::<f64>() + remote_jobs;
+            other_users.map(|(_, jobs)| jobs.count_seen_by_other_users.remaining(now)).sum::<f64>() + remote_jobs;
         // At most 5 x 2^32 jobs; the cast saturates.
         ((own_jobs + others.min(job_cap_for_other_users(cores))) * 100.0).round() as u32
     }
@@ -216,7 +222,7 @@ impl PendingJobs {
 
     fn prune_decayed(&mut self, now: Timestamp) {
         self.jobs.retain(|_, users| {
-            users.retain(|_, jobs| jobs.count_for_owner.remaining(now) >= NEGLIGIBLE_JOB_COUNT);
+            users.retain(|_, jobs| jobs.count_seen_by_owner.remaining(now) >= NEGLIGIBLE_JOB_COUNT);
             !users.is_empty()
         });
     }
@@ -272,7 +278,7 @@ mod tests {
         [PlacedJobs { id: host(1), count, cores: Some(cores) }]
     }
 
-    fn seconds(number: u64) -> Timestamp {
+    fn at_second(number: u64) -> Timestamp {
         START.after(Duration::from_secs(number))
     }
 
@@ -280,36 +286,36 @@ mod tests {
     #[track_caller]
     fn assert_pending_load(pending: &PendingJobs, now: Timestamp, user: UserId, cores: u32, hundredths: u32) {
         assert_eq!(
-            pending.pending_hundredths(now, user, host(1), Some(cores), 0.0),
+            pending.pending_load_hundredths(now, user, host(1), Some(cores), 0.0),
             hundredths,
             "by {user:?} at {now:?}"
         );
     }
 
     #[test]
-    fn placement_decays_like_kernel_load_average() {
+    fn pending_job_load_decays_like_kernel_load_average() {
         let mut pending = PendingJobs::default();
         pending.record_placements(START, CLIENT, placed(2, 4)).unwrap();
         // 2 e^0 = 2; 2 e^-1 = 0.7358; 2 e^-2 = 0.2707; 2 e^-10 = 0.00009
         for (elapsed_seconds, hundredths) in [(0, 200), (60, 74), (120, 27), (600, 0)] {
-            assert_pending_load(&pending, seconds(elapsed_seconds), ADA, 4, hundredths);
-            assert_pending_load(&pending, seconds(elapsed_seconds), BOB, 4, hundredths);
+            assert_pending_load(&pending, at_second(elapsed_seconds), ADA, 4, hundredths);
+            assert_pending_load(&pending, at_second(elapsed_seconds), BOB, 4, hundredths);
         }
-        assert_eq!(pending.pending_hundredths(START, ADA, host(2), Some(4), 0.0), 0);
+        assert_eq!(pending.pending_load_hundredths(START, ADA, host(2), Some(4), 0.0), 0);
     }
 
     #[test]
     fn pending_load_sums_placements_made_at_different_times() {
         let mut pending = PendingJobs::default();
         pending.record_placements(START, CLIENT, placed(1, 4)).unwrap();
-        pending.record_placements(seconds(60), CLIENT, placed(1, 4)).unwrap();
+        pending.record_placements(at_second(60), CLIENT, placed(1, 4)).unwrap();
         // e^-1 + 1 = 1.3679; a minute later e^-2 + e^-1 = 0.5032
-        assert_pending_load(&pending, seconds(60), ADA, 4, 137);
-        assert_pending_load(&pending, seconds(120), BOB, 4, 50);
+        assert_pending_load(&pending, at_second(60), ADA, 4, 137);
+        assert_pending_load(&pending, at_second(120), BOB, 4, 50);
     }
 
     #[test]
-    fn pending_jobs_per_core_cap_is_4_for_owner_1_for_others() {
+    fn owner_sees_at_most_4_pending_jobs_per_core_and_others_1() {
         let mut pending = PendingJobs::default();
         pending.record_placements(START, CLIENT, placed(u32::MAX, 2)).unwrap();
         assert_pending_load(&pending, START, ADA, 2, 800);
@@ -320,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn other_users_share_one_job_per_core_cap() {
+    fn all_other_users_together_add_at_most_one_job_per_core() {
         let mut pending = PendingJobs::default();
         for number in 0..50 {
             pending
@@ -333,10 +339,10 @@ mod tests {
     }
 
     #[test]
-    fn other_users_see_at_most_16_placements_per_minute() {
+    fn other_users_see_at_most_16_new_pending_jobs_per_minute() {
         let mut pending = PendingJobs::default();
         let total_pending = |pending: &PendingJobs, now| -> u32 {
-            (0..40).map(|number| pending.pending_hundredths(now, BOB, host(number), Some(64), 0.0)).sum()
+            (0..40).map(|number| pending.pending_load_hundredths(now, BOB, host(number), Some(64), 0.0)).sum()
         };
         let jobs_on_every_host =
             || (0..40).map(|number| PlacedJobs { id: host(number), count: u32::MAX, cores: Some(64) });
@@ -344,11 +350,11 @@ mod tests {
         assert_eq!(total_pending(&pending, START), 1_600);
         // With repeated placements, the bucket allows sixteen jobs a minute while the earlier ones decay.
         for second in 1..600 {
-            pending.record_placements(seconds(second), CLIENT, jobs_on_every_host()).unwrap();
+            pending.record_placements(at_second(second), CLIENT, jobs_on_every_host()).unwrap();
             assert!(
-                total_pending(&pending, seconds(second)) <= 1_650,
+                total_pending(&pending, at_second(second)) <= 1_650,
                 "after {second} s: {}",
-                total_pending(&pending, seconds(second))
+                total_pending(&pending, at_second(second))
             );
         }
     }
@@ -360,7 +366,7 @@ mod tests {
         let soon = START.after(Duration::from_millis(999));
         assert_eq!(pending.record_placements(soon, CLIENT, placed(1, 8)), Err(RateLimited));
         pending.record_placements(soon, ClientProcess { process: 2, ..CLIENT }, placed(1, 8)).unwrap();
-        pending.record_placements(seconds(1), CLIENT, placed(1, 8)).unwrap();
+        pending.record_placements(at_second(1), CLIENT, placed(1, 8)).unwrap();
     }
 
     #[test]
@@ -376,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn user_and_entry_counts_stay_bounded() {
+    fn tracked_users_and_user_host_pairs_stay_bounded() {
         let mut pending = PendingJobs::default();
         for number in 0..10_000 {
             let user = UserId(number % 1_000);
@@ -385,20 +391,20 @@ mod tests {
         assert_eq!(pending.users.len(), TRACKED_USERS_MAX);
         let many_hosts = || (0..20_000).map(|number| PlacedJobs { id: host(number), count: 1, cores: None });
         for user in [BOB, UserId(7), UserId(8)] {
-            pending.record_placements(seconds(1), ClientProcess { user, process: 1 }, many_hosts()).unwrap();
+            pending.record_placements(at_second(1), ClientProcess { user, process: 1 }, many_hosts()).unwrap();
             assert!(pending.jobs.values().map(BTreeMap::len).sum::<usize>() <= USER_HOST_PAIRS_MAX);
         }
-        pending.record_placements(seconds(3600), CLIENT, placed(1, 1)).unwrap();
+        pending.record_placements(at_second(3600), CLIENT, placed(1, 1)).unwrap();
         assert_eq!(pending.jobs.len(), 1);
     }
 
     proptest! {
         #[test]
-        fn load_plus_pending_is_constant_during_job_start(elapsed_seconds in 0u64..600) {
+        fn measured_plus_pending_load_stays_constant_as_job_starts(elapsed_seconds in 0u64..600) {
             let mut pending = PendingJobs::default();
             pending.record_placements(START, CLIENT, placed(1, 1)).unwrap();
             let load = 1.0 - (-(elapsed_seconds as f64) / 60.0).exp(); // The kernel's average of one job that began at 0.
-            let total = load * 100.0 + f64::from(pending.pending_hundredths(seconds(elapsed_seconds), BOB, host(1), Some(1), 0.0));
+            let total = load * 100.0 + f64::from(pending.pending_load_hundredths(at_second(elapsed_seconds), BOB, host(1), Some(1), 0.0));
             prop_assert!((total - 100.0).abs() <= 0.51, "{total}");
         }
 
@@ -414,7 +420,7 @@ mod tests {
                 let client = ClientProcess { user: UserId(user), process: index as u64 };
                 let _ = pending.record_placements(now, client, [PlacedJobs { id: host(target), count, cores: Some(cores) }]);
                 for number in 0..4 {
-                    prop_assert!(pending.pending_hundredths(now, ADA, host(number), Some(cores), 0.0) <= cores * 100);
+                    prop_assert!(pending.pending_load_hundredths(now, ADA, host(number), Some(cores), 0.0) <= cores * 100);
                 }
             }
         }

@@ -9,10 +9,10 @@ const KIB_PER_MIB: u64 = 1024;
 /// MiB per GiB, the unit of the `balanced` cost.
 const MIB_PER_GIB: f64 = 1024.0;
 
-/// PeerMon 1.1's `DEFAULT_CPU_DELTA`.
+/// PeerMon 1.1's `DEFAULT_CPU_TIE_TOLERANCE`.
 const CLASSIC_CPU_DELTA: f64 = 100.0;
 
-/// The divisor that PeerMon 1.1 derives from `DEFAULT_CPU_DELTA` to quantise the load.
+/// The divisor that PeerMon 1.1 derives from `DEFAULT_CPU_TIE_TOLERANCE` to quantise the load.
 const CLASSIC_CPU_DIVISOR: f64 = 11.0;
 
 /// A ranking policy.
@@ -21,17 +21,17 @@ pub enum Policy {
     /// The load per core after adding one job, plus a penalty that matters only if memory is scarce.
     Balanced {
         /// Costs within this difference are tied.
-        delta: f64,
+        tie_tolerance: f64,
     },
     /// Load per core.
     Cpu {
         /// Costs within this difference are tied.
-        delta: f64,
+        tie_tolerance: f64,
     },
     /// Available memory.
     Memory {
         /// Amounts within this many bytes are tied.
-        delta_bytes: u64,
+        tie_tolerance_bytes: u64,
     },
     /// All hosts are equal.
     Random,
@@ -39,7 +39,7 @@ pub enum Policy {
     Classic {
         /// The sort key.
         key: ClassicPolicySortKey,
-        /// Its `MEM_DELTA`, in KiB: [`Policy::CLASSIC_MEMORY_STEP_KIB`], or [`Policy::CLASSIC_MPIGEN_STEP_KIB`].
+        /// Its `MEM_DELTA`, in KiB: [`Policy::CLASSIC_MEMORY_STEP_KIB`], or [`Policy::CLASSIC_MPI_MEMORY_STEP_KIB`].
         memory_step_kib: u64,
     },
 }
@@ -104,13 +104,13 @@ impl Cost {
 
 impl Policy {
     /// The default of `--cpu-delta`.
-    pub const DEFAULT_CPU_DELTA: f64 = 0.1;
+    pub const DEFAULT_CPU_TIE_TOLERANCE: f64 = 0.1;
     /// The default of `--mem-delta`: 1 GiB.
-    pub const DEFAULT_MEM_DELTA_BYTES: u64 = 1 << 30;
+    pub const DEFAULT_MEM_TIE_TOLERANCE_BYTES: u64 = 1 << 30;
     /// PeerMon 1.1's `MEM_DELTA` in smarterSSH.
     pub const CLASSIC_MEMORY_STEP_KIB: u64 = 1_000_000;
     /// PeerMon 1.1's `MEM_DELTA` in autoMPIgen.
-    pub const CLASSIC_MPIGEN_STEP_KIB: u64 = 100_000;
+    pub const CLASSIC_MPI_MEMORY_STEP_KIB: u64 = 100_000;
 
     /// The cost of `host`. It is meaningful only if the host reports its load and cores ([`HostView::is_available`]).
     #[must_use]
@@ -148,10 +148,10 @@ impl Policy {
 
     /// Hosts whose total costs differ by at most this much are tied.
     #[must_use]
-    pub fn delta(&self) -> f64 {
+    pub fn tie_tolerance(&self) -> f64 {
         match *self {
-            Self::Balanced { delta } | Self::Cpu { delta } => delta,
-            Self::Memory { delta_bytes } => delta_bytes as f64 / f64::from(1 << 20),
+            Self::Balanced { tie_tolerance } | Self::Cpu { tie_tolerance } => tie_tolerance,
+            Self::Memory { tie_tolerance_bytes } => tie_tolerance_bytes as f64 / f64::from(1 << 20),
             Self::Random | Self::Classic { .. } => 0.0,
         }
     }
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn classic_policy_matches_peermon_1_1_exactly() {
         const SSH_STEP_KIB: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
-        const MPIGEN_STEP_KIB: u64 = Policy::CLASSIC_MPIGEN_STEP_KIB;
+        const MPIGEN_STEP_KIB: u64 = Policy::CLASSIC_MPI_MEMORY_STEP_KIB;
         const GIB: u64 = 1 << 20; // in KiB
 
         // int(4.0 / 8 * 100 / 11) = int(4.54) = 4; k = floor((134,217,728 + 500,000) / 1,000,000) = 134;

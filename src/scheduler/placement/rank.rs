@@ -9,10 +9,10 @@ use crate::model::{HostState, HostView, SeededRng, is_advertisable};
 
 /// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests
 /// in a large network, and each further rank costs a search.
-const SIZE_WEIGHTED_RANKS_MAX: usize = 100;
+const TOP_RANKS_WEIGHTED_BY_CORES: usize = 100;
 
 /// The extra cost that a sticky choice tolerates: half a job per core.
-const USUAL_HOST_EXTRA_COST_MAX: f64 = 0.5;
+const STICKY_HOST_EXTRA_COST_MAX: f64 = 0.5;
 
 /// An eligible host and what it costs.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -44,14 +44,14 @@ impl<'a> Ranking<'a> {
 
     /// The number of hosts tied for best under `policy`, including the best one.
     #[must_use]
-    pub fn tie_count(&self, policy: &Policy) -> usize {
-        let median = median_cores(self.eligible.iter().map(|ranked| ranked.cores));
+    pub fn count_tied_for_best(&self, policy: &Policy) -> usize {
+        let median_core_count = median_cores(self.eligible.iter().map(|ranked| ranked.cores));
         let best = self.eligible.iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total()));
         best.map_or(0, |best| {
-            let thresholds = TieThresholds::new(best, policy.delta(), median);
+            let thresholds = TieThresholds::new(best, policy.tie_tolerance(), median_core_count);
             self.eligible
                 .iter()
-                .filter(|ranked| thresholds.is_tied_by_cost(ranked) || thresholds.is_tied_except_for_size(ranked))
+                .filter(|ranked| thresholds.is_tied_by_cost(ranked) || thresholds.ranks_lower_only_for_its_size(ranked))
                 .count()
         })
     }
@@ -59,9 +59,9 @@ impl<'a> Ranking<'a> {
     /// Moves the usual host of `user` to the front, choosing among the hosts that cost little more than the best.
     /// Rendezvous hashing (Thaler and Ravishankar, 1998) needs no state, and a host that joins or leaves moves few
     /// users.
-    pub fn prefer_usual_host(&mut self, user: &str) {
+    pub fn move_sticky_host_to_front(&mut self, user: &str) {
         let costs = self.eligible.iter().map(|ranked| ranked.cost.total());
-        let cost_limit = costs.fold(f64::INFINITY, f64::min) + USUAL_HOST_EXTRA_COST_MAX;
+        let cost_limit = costs.fold(f64::INFINITY, f64::min) + STICKY_HOST_EXTRA_COST_MAX;
         let candidates = self.eligible.iter().enumerate().filter(|(_, ranked)| ranked.cost.total() <= cost_limit);
         if let Some((index, _)) = candidates.max_by_key(|(_, ranked)| rendezvous_hash(user, ranked.host)) {
             self.eligible[..=index].rotate_right(1);
@@ -69,14 +69,14 @@ impl<'a> Ranking<'a> {
     }
 
     /// Hosts that are excluded only by filters such as `--where`, and so may become eligible.
-    pub fn filtered_out(&self) -> impl Iterator<Item = &'a HostView> {
+    pub fn hosts_excluded_by_filters(&self) -> impl Iterator<Item = &'a HostView> {
         self.excluded
             .iter()
             .filter(|(_, reason)| matches!(reason, ExclusionReason::FilterMismatch(_)))
             .map(|(host, _)| *host)
     }
 
-    /// Excludes the hosts that match `is_out`.
+    /// Excludes the hosts that match `should_exclude`.
     pub fn exclude(&mut self, reason: &ExclusionReason, should_exclude: impl Fn(&HostView) -> bool) {
         let matching = self.eligible.iter().filter(|ranked| should_exclude(ranked.host));
         self.excluded.extend(matching.map(|ranked| (ranked.host, reason.clone())));
@@ -101,11 +101,14 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
             Some(reason) => excluded.push((host, reason)),
         }
     }
-    let median = median_cores(eligible.iter().filter_map(|host| host.cores));
+    let median_core_count = median_cores(eligible.iter().filter_map(|host| host.cores));
     let to_ranked = |host: &'a HostView| {
         let reported_cores = host.cores.unwrap_or(0);
-        let cores =
-            if criteria.policy.is_classic_policy() { reported_cores } else { capped_cores(reported_cores, median) };
+        let cores = if criteria.policy.is_classic_policy() {
+            reported_cores
+        } else {
+            capped_cores(reported_cores, median_core_count)
+        };
         RankedHost { host, cost: criteria.policy.cost_with_cores(host, cores), cores }
     };
     let mut sorted: Vec<RankedHost<'a>> = eligible.into_iter().map(to_ranked).collect();
@@ -113,7 +116,10 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
     sorted.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
     excluded
         .sort_by(|(a, _), (b, _)| (a.state, &a.name, a.address, a.port).cmp(&(b.state, &b.name, b.address, b.port)));
-    Ranking { eligible: shuffle_ties(&sorted, criteria.policy.delta(), median, &mut SeededRng::new(seed)), excluded }
+    Ranking {
+        eligible: shuffle_ties(&sorted, criteria.policy.tie_tolerance(), median_core_count, &mut SeededRng::new(seed)),
+        excluded,
+    }
 }
 
 /// FNV-1a over both values, followed by the SplitMix64 finaliser.
@@ -147,14 +153,19 @@ pub fn pick_best_hosts<'a>(
 
 /// The hosts that would be tied except for their size.
 #[derive(Debug, Default)]
-struct HostsTiedExceptForSize {
+struct SmallerEquallyIdleHosts {
     /// The best host of the tie, the tie's end in cost order, and whether all its hosts are late.
     tie_key: Option<(usize, usize, bool)>,
     indices: Vec<usize>,
 }
 
 /// Picks from ties at random. `sorted` is in cost order, and the tie is a sliding window whose ends only move forward.
-fn shuffle_ties<'a>(sorted: &[RankedHost<'a>], delta: f64, median: u32, rng: &mut SeededRng) -> Vec<RankedHost<'a>> {
+fn shuffle_ties<'a>(
+    sorted: &[RankedHost<'a>],
+    tie_tolerance: f64,
+    median_core_count: u32,
+    rng: &mut SeededRng,
+) -> Vec<RankedHost<'a>> {
     let is_late = |index: usize| sorted[index].host.state == HostState::Late;
     let mut is_picked = vec![false; sorted.len()];
     let (mut best, mut end) = (0, 0);
@@ -165,15 +176,15 @@ fn shuffle_ties<'a>(sorted: &[RankedHost<'a>], delta: f64, median: u32, rng: &mu
         (0..sorted.len()).filter(|index| load_per_core(&sorted[*index]).is_finite()).collect();
     indices_by_load.sort_by(|a, b| load_per_core(&sorted[*a]).total_cmp(&load_per_core(&sorted[*b])));
     let mut indices_by_load = &indices_by_load[..];
-    let mut smaller = HostsTiedExceptForSize::default();
+    let mut smaller_hosts = SmallerEquallyIdleHosts::default();
     while order.len() < sorted.len() {
-        if order.len() == SIZE_WEIGHTED_RANKS_MAX {
-            (indices_by_load, smaller) = (&[], HostsTiedExceptForSize::default());
+        if order.len() == TOP_RANKS_WEIGHTED_BY_CORES {
+            (indices_by_load, smaller_hosts) = (&[], SmallerEquallyIdleHosts::default());
         }
         while is_picked[best] {
             best += 1;
         }
-        let thresholds = TieThresholds::new(&sorted[best], delta, median);
+        let thresholds = TieThresholds::new(&sorted[best], tie_tolerance, median_core_count);
         while end < sorted.len() && (end <= best || thresholds.is_tied_by_cost(&sorted[end])) {
             if !is_picked[end] {
                 if is_late(end) { late.push(end) } else { fresh.push(end) }
@@ -183,19 +194,19 @@ fn shuffle_ties<'a>(sorted: &[RankedHost<'a>], delta: f64, median: u32, rng: &mu
         let (tie, tie_is_late) = if fresh.is_empty() { (&mut late, true) } else { (&mut fresh, false) };
         indices_by_load = &indices_by_load[indices_by_load.iter().take_while(|index| **index < end).count()..];
         // While the best host is unchanged, the set only loses the hosts that were picked.
-        if smaller.tie_key != Some((best, end, tie_is_late)) {
+        if smaller_hosts.tie_key != Some((best, end, tie_is_late)) {
             let equally_idle =
                 indices_by_load.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted[*index]));
             let is_candidate = |index: usize| index >= end && !is_picked[index] && is_late(index) == tie_is_late;
-            smaller.tie_key = Some((best, end, tie_is_late));
-            smaller.indices = equally_idle
-                .filter(|index| is_candidate(*index) && thresholds.is_tied_except_for_size(&sorted[*index]))
+            smaller_hosts.tie_key = Some((best, end, tie_is_late));
+            smaller_hosts.indices = equally_idle
+                .filter(|index| is_candidate(*index) && thresholds.ranks_lower_only_for_its_size(&sorted[*index]))
                 .collect();
-            smaller.indices.sort_unstable();
+            smaller_hosts.indices.sort_unstable();
         }
-        let next = pick_among_tied_hosts(sorted, tie, &smaller.indices, rng);
-        if let Ok(index) = smaller.indices.binary_search(&next) {
-            smaller.indices.remove(index);
+        let next = pick_among_tied_hosts(sorted, tie, &smaller_hosts.indices, rng);
+        if let Ok(index) = smaller_hosts.indices.binary_search(&next) {
+            smaller_hosts.indices.remove(index);
         }
         is_picked[next] = true;
         order.push(sorted[next]);

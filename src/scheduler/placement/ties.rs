@@ -11,11 +11,11 @@ use crate::model::SeededRng;
 const CORES_TO_MEDIAN_RATIO_MAX: u32 = 8;
 
 /// 4 GiB, expressed as 1 / GiB. Most jobs fit in it, so more memory is no reason to always prefer one host.
-const AMPLE_MEMORY_COST: f64 = 0.25;
+const MEMORY_COST_AT_4_GIB_FREE: f64 = 0.25;
 
 /// An order is acceptable if it gives no host more than this many quarters of its share. The best of a few very
 /// different hosts therefore stays first.
-const FAIR_SHARE_MAX_IN_QUARTERS: u64 = 5;
+const HOST_SHARE_MAX_IN_QUARTERS: u64 = 5;
 
 /// The median core count of the hosts that have any. With an even number of hosts it is the lower value, which a single
 /// misreporting host cannot raise.
@@ -26,17 +26,17 @@ pub(super) fn median_cores(cores: impl Iterator<Item = u32>) -> u32 {
 }
 
 /// Applies the cap to a host's `cores`.
-pub(super) fn capped_cores(cores: u32, median: u32) -> u32 {
-    cores.min(median.saturating_mul(CORES_TO_MEDIAN_RATIO_MAX))
+pub(super) fn capped_cores(cores: u32, median_core_count: u32) -> u32 {
+    cores.min(median_core_count.saturating_mul(CORES_TO_MEDIAN_RATIO_MAX))
 }
 
 /// The thresholds within which a host is tied with the best.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TieThresholds {
     /// The maximum cost.
-    cost: f64,
+    max_cost: f64,
     /// A host that costs more only because it is smaller needs at least this many cores.
-    median: u32,
+    median_core_count: u32,
     /// The maximum load per core of such a host.
     load: f64,
     /// The maximum memory scarcity of such a host.
@@ -45,21 +45,21 @@ pub(super) struct TieThresholds {
 
 impl TieThresholds {
     /// The thresholds for `best`. A delta of zero requests the exact order.
-    pub fn new(best: &RankedHost<'_>, delta: f64, median: u32) -> Self {
+    pub fn new(best: &RankedHost<'_>, delta: f64, median_core_count: u32) -> Self {
         let (load, scarcity) = match best.cost {
             Cost::Balanced { memory_cost: scarcity, .. } if delta > 0.0 => {
-                (load_per_core(best) + delta, scarcity.max(AMPLE_MEMORY_COST))
+                (load_per_core(best) + delta, scarcity.max(MEMORY_COST_AT_4_GIB_FREE))
             }
             Cost::Balanced { .. } | Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => {
                 (f64::NEG_INFINITY, 0.0)
             }
         };
-        Self { cost: best.cost.total() + delta, median, load, scarcity }
+        Self { max_cost: best.cost.total() + delta, median_core_count, load, scarcity }
     }
 
     /// Whether the host is tied by cost alone.
     pub fn is_tied_by_cost(&self, host: &RankedHost<'_>) -> bool {
-        host.cost.total() <= self.cost
+        host.cost.total() <= self.max_cost
     }
 
     /// Whether the host is equally idle.
@@ -68,9 +68,9 @@ impl TieThresholds {
     }
 
     /// Whether the host ranks lower only because of its size.
-    pub fn is_tied_except_for_size(&self, host: &RankedHost<'_>) -> bool {
+    pub fn ranks_lower_only_for_its_size(&self, host: &RankedHost<'_>) -> bool {
         let Cost::Balanced { memory_cost: scarcity, .. } = host.cost else { return false };
-        host.cores >= self.median && self.is_equally_idle(host) && scarcity <= self.scarcity
+        host.cores >= self.median_core_count && self.is_equally_idle(host) && scarcity <= self.scarcity
     }
 }
 
@@ -86,33 +86,35 @@ pub(super) fn load_per_core(host: &RankedHost<'_>) -> f64 {
 /// `smaller`, weighted by cores. All values are indices into `sorted`.
 pub(super) fn pick_among_tied_hosts(
     sorted: &[RankedHost<'_>],
-    tie: &mut Vec<usize>,
-    smaller: &[usize],
+    tied_indices: &mut Vec<usize>,
+    smaller_host_indices: &[usize],
     rng: &mut SeededRng,
 ) -> usize {
     let cores = |index: &usize| u64::from(sorted[*index].cores);
     let (mut largest, mut total_cores) = (0, 0);
     // Without smaller hosts the totals are not needed, and computing them would make ranking quadratic.
-    if !smaller.is_empty() {
-        for index in tie.iter() {
+    if !smaller_host_indices.is_empty() {
+        for index in tied_indices.iter() {
             largest = largest.max(cores(index));
             total_cores += cores(index);
         }
-        total_cores += smaller.iter().map(cores).sum::<u64>();
+        total_cores += smaller_host_indices.iter().map(cores).sum::<u64>();
     }
-    if smaller.is_empty() || total_cores * 4 <= largest * tie.len() as u64 * FAIR_SHARE_MAX_IN_QUARTERS {
-        return tie.swap_remove(rng.below(tie.len()));
+    if smaller_host_indices.is_empty()
+        || total_cores * 4 <= largest * tied_indices.len() as u64 * HOST_SHARE_MAX_IN_QUARTERS
+    {
+        return tied_indices.swap_remove(rng.below(tied_indices.len()));
     }
     let mut random_core_index = rng.below(usize::try_from(total_cores).unwrap_or(usize::MAX)) as u64;
-    let owns_drawn_core = |index: &usize| {
-        let owns_drawn_core = random_core_index < cores(index);
+    let contains_random_core = |index: &usize| {
+        let contains_random_core = random_core_index < cores(index);
         random_core_index = random_core_index.saturating_sub(cores(index));
-        owns_drawn_core
+        contains_random_core
     };
-    match tie.iter().chain(smaller).position(owns_drawn_core) {
-        Some(index) if index < tie.len() => tie.swap_remove(index),
-        Some(index) => smaller[index - tie.len()],
-        None => tie.swap_remove(0),
+    match tied_indices.iter().chain(smaller_host_indices).position(contains_random_core) {
+        Some(index) if index < tied_indices.len() => tied_indices.swap_remove(index),
+        Some(index) => smaller_host_indices[index - tied_indices.len()],
+        None => tied_indices.swap_remove(0),
     }
 }
 
@@ -122,10 +124,10 @@ mod tests {
 
     #[test]
     fn one_outlier_does_not_raise_median_cores() {
-        for (cores, median) in
+        for (cores, median_core_count) in
             [(&[8, 8, 65_536][..], 8), (&[8, 65_536], 8), (&[0, 0, 0, 4], 4), (&[2, 4, 16, 32], 4), (&[0], 0), (&[], 0)]
         {
-            assert_eq!(median_cores(cores.iter().copied()), median, "{cores:?}");
+            assert_eq!(median_cores(cores.iter().copied()), median_core_count, "{cores:?}");
         }
         assert_eq!([7, 64, 65_536].map(|cores| capped_cores(cores, 8)), [7, 64, 64]);
     }

@@ -6,7 +6,7 @@ use crate::model::{NodeId, Timestamp};
 
 /// In GPU-seconds: half an hour at first, then a quarter of one GPU.
 const BALANCE_MAX_GPU_SECONDS: f64 = 1_800.0;
-const GPU_SECONDS_REFILL_RATE: f64 = 0.25;
+const REFILL_GPU_SECONDS_PER_SECOND: f64 = 0.25;
 
 /// Debt is capped, so that a host recovers within ten minutes of its last unused grant.
 const BALANCE_MIN_GPU_SECONDS: f64 = -150.0;
@@ -33,5 +33,5 @@ impl GpuTimeCredits {
 }
 
 fn balance_after_refill(now: Timestamp, (balance, updated_at): (f64, Timestamp)) -> f64 {
-    (balance + now.since(updated_at).as_secs_f64() * GPU_SECONDS_REFILL_RATE).min(BALANCE_MAX_GPU_SECONDS)
+    (balance + now.since(updated_at).as_secs_f64() * REFILL_GPU_SECONDS_PER_SECOND).min(BALANCE_MAX_GPU_SECONDS)
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::forwarder::ClaimForwarder;
-use super::ledger::Ledger;
-use crate::model::reservation::{RequestId, SETTLING_BIT, SubscriptionTopic, WAKE_UP_BIT};
+use super::ledger::ReservationLedger;
+use crate::model::reservation::{RETRY_NOW_BIT, RETRY_SOON_BIT, RequestId, SubscriptionTopic};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, Timestamp};
 
 /// Period of expiry and process checks. The timer runs only while there are claims or reservations.
@@ -14,11 +14,11 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum time between two requests to the sensor.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Reservation state of one daemon. Call [`Endpoint::take_outgoing_messages`] after every change.
+/// Reservation state of one daemon. Call [`ReservationEndpoint::take_outgoing_messages`] after every change.
 #[derive(Clone, Debug)]
 pub struct ReservationEndpoint {
     /// The reservations on this host.
-    pub ledger: Ledger,
+    pub ledger: ReservationLedger,
     forwarder: ClaimForwarder,
     outbox: Vec<(NodeId, Message)>,
     events: BTreeSet<SubscriptionTopic>,
@@ -31,7 +31,7 @@ impl ReservationEndpoint {
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self {
-            ledger: Ledger::new(now),
+            ledger: ReservationLedger::new(now),
             forwarder: ClaimForwarder::default(),
             outbox: Vec::new(),
             events: BTreeSet::new(),
@@ -61,17 +61,17 @@ impl ReservationEndpoint {
     /// Handles an answer or a wake-up from `host`.
     pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
-            (ClaimAnswer::NotNow(flags), Some(id)) if flags & WAKE_UP_BIT != 0 => {
+            (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {
                 self.events
                     .extend(self.forwarder.has_claim(host, request).then_some(SubscriptionTopic::Waiter(id.waiter)));
             }
-            _ => self.forwarder.receive(host, request, answer),
+            _ => self.forwarder.receive_answer(host, request, answer),
         }
     }
 
-    /// When [`Endpoint::tick`] is next due.
+    /// When [`ReservationEndpoint::tick`] is next due.
     #[must_use]
-    pub fn deadline(&self) -> Option<Timestamp> {
+    pub fn next_tick_deadline(&self) -> Option<Timestamp> {
         (!self.ledger.is_idle() || !self.forwarder.is_idle()).then_some(self.next_tick_time)
     }
 
@@ -89,7 +89,7 @@ impl ReservationEndpoint {
     pub fn take_outgoing_messages(&mut self, now: Timestamp, local_id: NodeId) -> Vec<(NodeId, Message)> {
         self.route_claims(now, local_id);
         for (host, id) in self.ledger.take_waiters_to_wake(now) {
-            let (request, answer) = (id.encode(), ClaimAnswer::NotNow(SETTLING_BIT | WAKE_UP_BIT));
+            let (request, answer) = (id.encode(), ClaimAnswer::NotNow(RETRY_SOON_BIT | RETRY_NOW_BIT));
             if host == local_id {
                 self.receive_answer(local_id, request, answer);
             } else {
@@ -98,14 +98,14 @@ impl ReservationEndpoint {
         }
         if now < self.next_sample_time {
             self.next_tick_time = self.next_tick_time.min(self.next_sample_time);
-        } else if self.ledger.take_sample_request() {
+        } else if self.ledger.take_gpu_sample_request() {
             self.next_sample_time = now.after(SAMPLE_INTERVAL_MIN);
             self.events.insert(SubscriptionTopic::Sample);
         }
         std::mem::take(&mut self.outbox)
     }
 
-    /// Whether [`Endpoint::take_events`] would return any.
+    /// Whether [`ReservationEndpoint::take_events`] would return any.
     #[must_use]
     pub fn has_events(&self) -> bool {
         !self.events.is_empty()
@@ -119,7 +119,7 @@ impl ReservationEndpoint {
     fn route_claims(&mut self, now: Timestamp, local_id: NodeId) {
         for (host, claim) in self.forwarder.take_outbox() {
             if host == local_id {
-                self.forwarder.receive(local_id, claim.request, self.ledger.answer_claim(now, local_id, claim));
+                self.forwarder.receive_answer(local_id, claim.request, self.ledger.answer_claim(now, local_id, claim));
             } else {
                 self.outbox.push((host, Message::Claim(claim)));
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::ledger::{HOLDER_ARRIVAL_TIMEOUT, UNUSED_GRANT_LIFETIME};
+use super::ledger::{JOB_START_TIMEOUT, UNUSED_GRANT_LIFETIME};
 use crate::model::reservation::{RequestId, expects_holder};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
@@ -84,7 +84,7 @@ impl ClaimForwarder {
     }
 
     /// Records an answer from `host`. `Given(0)` acknowledges a cancellation and is never passed to a client.
-    pub fn receive(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
+    pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         let Some(tracked) = self.claims.get_mut(&(host, request)) else { return };
         tracked.was_granted |= matches!(answer, ClaimAnswer::Given(1..));
         match (tracked.claim.count == 0, answer == ClaimAnswer::Given(0)) {
@@ -104,10 +104,10 @@ impl ClaimForwarder {
     /// last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
         self.claims.retain(|(_, request), tracked| {
-            let awaits_holder = tracked.state == ClaimState::Granted && expects_holder(*request);
-            let returns_grant = tracked.was_granted && tracked.claim.count == 0;
+            let awaits_job_takeover = tracked.state == ClaimState::Granted && expects_holder(*request);
+            let is_releasing_grant = tracked.was_granted && tracked.claim.count == 0;
             now.since(tracked.sent_at)
-                <= if awaits_holder || returns_grant { HOLDER_ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
+                <= if awaits_job_takeover || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME }
         });
         let cancelled = self.claims.iter().filter(|(_, tracked)| tracked.claim.count == 0);
         self.outbox.extend(cancelled.map(|((host, _), tracked)| (*host, tracked.claim)));
@@ -157,7 +157,7 @@ mod tests {
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
         for _ in 0..2 {
-            forwarder.receive(HOST, 7, ClaimAnswer::Given(0));
+            forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0));
             assert_eq!(forwarder.claim(NOW, HOST, CLAIM, None), None);
         }
     }
@@ -166,14 +166,14 @@ mod tests {
     fn cancellation_is_sent_until_acknowledged() {
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, HOST, CLAIM, None);
-        forwarder.receive(HOST, 7, ClaimAnswer::NotNow(0));
+        forwarder.receive_answer(HOST, 7, ClaimAnswer::NotNow(0));
         forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
         forwarder.tick(NOW);
         assert_eq!(
             forwarder.take_outbox(),
             [CLAIM, CLAIM.cancellation(), CLAIM.cancellation()].map(|claim| (HOST, claim))
         );
-        forwarder.receive(HOST, 7, ClaimAnswer::Given(0));
+        forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0));
         assert!(forwarder.is_idle());
     }
 
@@ -187,11 +187,11 @@ mod tests {
     }
 
     #[test]
-    fn dead_client_loses_its_grant_after_30_seconds() {
+    fn dead_client_loses_its_reservation_after_30_seconds() {
         let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, HOST, claim, Some(9));
-        forwarder.receive(HOST, claim.request, ClaimAnswer::Given(1));
+        forwarder.receive_answer(HOST, claim.request, ClaimAnswer::Given(1));
         assert_eq!(forwarder.claim(NOW, HOST, claim, Some(9)), Some(ClaimAnswer::Given(1)));
         forwarder.cancel_dead_client_claims(NOW, |_| false);
         forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| true);
@@ -201,29 +201,30 @@ mod tests {
     }
 
     #[test]
-    fn grant_is_returned_after_a_partition() {
+    fn reservation_is_released_after_a_network_partition() {
         let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
-        let repeats = |answer, cancel: &dyn Fn(&mut ClaimForwarder, Timestamp)| {
+        let is_cancellation_resent = |answer, cancel: &dyn Fn(&mut ClaimForwarder, Timestamp)| {
             let mut forwarder = ClaimForwarder::default();
             forwarder.claim(NOW, HOST, claim, Some(9));
-            forwarder.receive(HOST, claim.request, answer);
+            forwarder.receive_answer(HOST, claim.request, answer);
             forwarder.claim(NOW, HOST, claim, Some(9));
             let cancelled_at = NOW.after(UNUSED_GRANT_LIFETIME);
             cancel(&mut forwarder, cancelled_at);
-            [Duration::from_secs(40), 2 * HOLDER_ARRIVAL_TIMEOUT].map(|partition| {
+            [Duration::from_secs(40), 2 * JOB_START_TIMEOUT].map(|partition| {
                 forwarder.take_outbox();
                 forwarder.tick(cancelled_at.after(partition));
                 forwarder.take_outbox() == [(HOST, claim.cancellation())]
             })
         };
-        let by_client = |forwarder: &mut ClaimForwarder, now: Timestamp| {
+        let cancel_by_client = |forwarder: &mut ClaimForwarder, now: Timestamp| {
             forwarder.claim(now, HOST, claim.cancellation(), Some(9));
         };
-        assert_eq!(repeats(ClaimAnswer::Given(1), &by_client), [true, false]);
+        assert_eq!(is_cancellation_resent(ClaimAnswer::Given(1), &cancel_by_client), [true, false]);
         assert_eq!(
-            repeats(ClaimAnswer::Given(1), &|forwarder, now| forwarder.cancel_dead_client_claims(now, |_| false)),
+            is_cancellation_resent(ClaimAnswer::Given(1), &|forwarder, now| forwarder
+                .cancel_dead_client_claims(now, |_| false)),
             [true, false]
         );
-        assert_eq!(repeats(ClaimAnswer::NotNow(0), &by_client), [false, false]);
+        assert_eq!(is_cancellation_resent(ClaimAnswer::NotNow(0), &cancel_by_client), [false, false]);
     }
 }

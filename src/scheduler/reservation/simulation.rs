@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::endpoint::ReservationEndpoint;
 use super::ledger::ReservationOwner;
 use super::waiter::{ClaimOutcome, WaitLimit, Waiter};
-use crate::model::reservation::{Hold, HoldAnswer, RequestId, SubscriptionTopic};
+use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest, RequestId, SubscriptionTopic};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, SeededRng, Timestamp};
 
 /// Jobs are submitted on all hosts. Only the first three have GPUs.
@@ -29,7 +29,7 @@ struct Workload {
     /// Whether there are partitions, daemon restarts and killed waiters.
     has_faults: bool,
     /// A job of this size that waits longer counts as starved.
-    wait_max: fn(u8) -> Duration,
+    wait_limit_for_gpu_count: fn(u8) -> Duration,
 }
 
 enum Event {
@@ -45,12 +45,12 @@ enum Event {
 enum JobPhase {
     Paused,
     Claiming(usize, Claim),
-    LoggingIn(usize, Hold),
-    Running(usize, Hold, Timestamp),
+    LoggingIn(usize, HoldReservationRequest),
+    Running(usize, HoldReservationRequest, Timestamp),
 }
 
 struct Job {
-    origin: usize,
+    submitting_host: usize,
     size: u8,
     waiter: Waiter,
     submitted: Timestamp,
@@ -73,7 +73,7 @@ struct SimulationTotals {
     submitted: BTreeMap<u8, u32>,
     completed: BTreeMap<u8, u32>,
     cancelled: u32,
-    late_holder_count: u32,
+    lost_reservation_count: u32,
     restarts: u32,
     partitions: u32,
 }
@@ -94,7 +94,7 @@ fn id(host: usize) -> NodeId {
 
 impl Simulation {
     fn run(workload: Workload, seed: u64) -> SimulationTotals {
-        let mut world = Self {
+        let mut simulation = Self {
             workload,
             now: Timestamp::default(),
             rng: SeededRng::new(seed),
@@ -106,56 +106,62 @@ impl Simulation {
         for event in
             (0..HOST_COUNT).map(Event::Start).chain([Event::Tick]).chain(workload.has_faults.then_some(Event::Fault))
         {
-            world.schedule(0, event);
+            simulation.schedule_event(0, event);
         }
         let mut job_ids = 0..workload.jobs;
-        while !job_ids.is_empty() || !world.jobs.is_empty() {
-            job_ids.by_ref().take(workload.concurrent_jobs - world.jobs.len()).for_each(|job_id| world.submit(job_id));
-            world.next_event();
+        while !job_ids.is_empty() || !simulation.jobs.is_empty() {
+            job_ids
+                .by_ref()
+                .take(workload.concurrent_jobs - simulation.jobs.len())
+                .for_each(|job_id| simulation.submit_job(job_id));
+            simulation.process_next_event();
         }
-        let end = world.now.after(Duration::from_secs(150));
-        while world.now < end {
-            world.next_event();
+        let end = simulation.now.after(Duration::from_secs(150));
+        while simulation.now < end {
+            simulation.process_next_event();
         }
-        let mut daemons = world.hosts.iter().filter_map(|host| host.daemon.as_ref());
-        assert!(daemons.all(|daemon| daemon.deadline().is_none()), "a reservation or claim has leaked");
-        world.totals
+        let mut daemons = simulation.hosts.iter().filter_map(|host| host.daemon.as_ref());
+        assert!(daemons.all(|daemon| daemon.next_tick_deadline().is_none()), "a reservation or claim has leaked");
+        simulation.totals
     }
 
-    fn after_millis(&self, millis: usize) -> Timestamp {
+    fn time_after_millis(&self, millis: usize) -> Timestamp {
         self.now.after(Duration::from_millis(millis as u64))
     }
 
-    fn schedule(&mut self, millis: usize, event: Event) -> Timestamp {
-        let deadline = self.after_millis(millis);
+    fn schedule_event(&mut self, millis: usize, event: Event) -> Timestamp {
+        let deadline = self.time_after_millis(millis);
         self.events.insert((deadline, self.rng.next_u64()), event);
         deadline
     }
 
-    fn submit(&mut self, job_id: u32) {
+    fn submit_job(&mut self, job_id: u32) {
         let size = *self.rng.choose(self.workload.gpu_count_choices).unwrap();
         *self.totals.submitted.entry(size).or_default() += 1;
         let request = RequestId { expects_holder: true, waiter: job_id, attempt: 0 };
         let waiter = Waiter::new(self.now, request, size, WaitLimit::Forever);
-        let (origin, deadline) = (self.rng.below(HOST_COUNT), self.schedule(0, Event::Step(job_id)));
-        self.jobs.insert(job_id, Job { origin, size, waiter, submitted: self.now, deadline, phase: JobPhase::Paused });
+        let (submitting_host, deadline) = (self.rng.below(HOST_COUNT), self.schedule_event(0, Event::Step(job_id)));
+        self.jobs.insert(
+            job_id,
+            Job { submitting_host, size, waiter, submitted: self.now, deadline, phase: JobPhase::Paused },
+        );
     }
 
-    fn next_event(&mut self) {
+    fn process_next_event(&mut self) {
         let ((now, _), event) = self.events.pop_first().unwrap();
         self.now = now;
         match event {
             Event::Step(job_id) if self.jobs.get(&job_id).is_some_and(|job| job.deadline == now) => {
                 let mut job = self.jobs.remove(&job_id).unwrap();
-                if let Some(millis) = self.step(job_id, &mut job) {
-                    job.deadline = self.schedule(millis, Event::Step(job_id));
+                if let Some(millis) = self.advance_job(job_id, &mut job) {
+                    job.deadline = self.schedule_event(millis, Event::Step(job_id));
                     self.jobs.insert(job_id, job);
                 }
             }
             Event::Step(_) => {}
             Event::Deliver { from, to, message: Message::Claim(claim) } => {
                 if let Some(answer) = self.with_daemon(to, |daemon| daemon.ledger.answer_claim(now, id(from), claim)) {
-                    self.send(to, from, Message::Claimed { request: claim.request, answer });
+                    self.send_message(to, from, Message::Claimed { request: claim.request, answer });
                 }
             }
             Event::Deliver { from, to, message } => {
@@ -169,29 +175,29 @@ impl Simulation {
             }
             Event::Start(host) => self.hosts[host].daemon = Some(ReservationEndpoint::new(now)),
             Event::Tick => {
-                let alive: BTreeSet<u32> = self.jobs.keys().copied().collect();
+                let live_job_ids: BTreeSet<u32> = self.jobs.keys().copied().collect();
                 for host in 0..HOST_COUNT {
-                    self.with_daemon(host, |daemon| daemon.tick(now, |pid| alive.contains(&pid)));
+                    self.with_daemon(host, |daemon| daemon.tick(now, |pid| live_job_ids.contains(&pid)));
                 }
-                self.schedule(500, Event::Tick);
+                self.schedule_event(500, Event::Tick);
             }
             Event::Fault => {
                 let (host, millis) = (self.rng.below(HOST_COUNT), self.rng.below(20_000));
                 if self.rng.below(2) == 0 {
-                    self.hosts[host].partitioned_until = self.after_millis(millis);
+                    self.hosts[host].partitioned_until = self.time_after_millis(millis);
                     self.totals.partitions += 1;
                 } else {
                     self.hosts[host].daemon = None;
-                    self.schedule(millis / 10, Event::Start(host));
+                    self.schedule_event(millis / 10, Event::Start(host));
                     self.totals.restarts += 1;
                 }
-                self.schedule(45_000, Event::Fault);
+                self.schedule_event(45_000, Event::Fault);
             }
         }
     }
 
     /// Advances a job. Returns the milliseconds until its next step, or `None` if its process has ended.
-    fn step(&mut self, job_id: u32, job: &mut Job) -> Option<usize> {
+    fn advance_job(&mut self, job_id: u32, job: &mut Job) -> Option<usize> {
         let (now, owner) = (self.now, ReservationOwner { uid: 0, pid: Some(job_id), name: None });
         match job.phase {
             JobPhase::Paused if self.workload.has_faults && self.rng.below(200) == 0 => {
@@ -199,28 +205,35 @@ impl Simulation {
                 None
             }
             JobPhase::Paused => {
-                let wait_max = (self.workload.wait_max)(job.size);
-                assert!(now.since(job.submitted) < wait_max, "job {job_id} with {} GPUs is starving", job.size);
+                let wait_limit_for_gpu_count = (self.workload.wait_limit_for_gpu_count)(job.size);
+                assert!(
+                    now.since(job.submitted) < wait_limit_for_gpu_count,
+                    "job {job_id} with {} GPUs is starving",
+                    job.size
+                );
                 job.phase = JobPhase::Claiming(0, job.waiter.build_claim(now, id(0), self.workload.gpus));
-                self.step(job_id, job)
+                self.advance_job(job_id, job)
             }
             JobPhase::Claiming(host, claim) => Some(self.poll_claim(job_id, job, host, claim)),
             JobPhase::LoggingIn(host, hold) => {
                 match self.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner)) {
-                    Some(HoldAnswer::Held { devices, .. }) => {
+                    Some(HoldReservationAnswer::Held { devices, .. }) => {
                         assert_eq!(self.hosts[host].occupied_gpus & devices, 0, "job {job_id} is double-booked");
                         assert_eq!(devices.count_ones(), u32::from(hold.count));
                         self.hosts[host].occupied_gpus |= devices;
                         // Half of the jobs never show in a sample, so only the reservation protects them.
                         self.hosts[host].gpus_sampled_as_busy |= devices * (job_id % 2);
                         let millis = (self.workload.run_millis)(&mut self.rng);
-                        job.phase =
-                            JobPhase::Running(host, Hold { running_on: devices, ..hold }, self.after_millis(millis));
+                        job.phase = JobPhase::Running(
+                            host,
+                            HoldReservationRequest { running_on: devices, ..hold },
+                            self.time_after_millis(millis),
+                        );
                         Some(millis.min(1_000))
                     }
-                    Some(HoldAnswer::Settling) | None => Some(100),
-                    Some(HoldAnswer::Unavailable | HoldAnswer::WrongDaemon) => {
-                        self.totals.late_holder_count += 1;
+                    Some(HoldReservationAnswer::Settling) | None => Some(100),
+                    Some(HoldReservationAnswer::Unavailable | HoldReservationAnswer::WrongDaemon) => {
+                        self.totals.lost_reservation_count += 1;
                         None
                     }
                 }
@@ -234,7 +247,7 @@ impl Simulation {
                 self.hosts[host].gpus_sampled_as_busy &= !hold.running_on;
                 // One holder in ten is killed with its job.
                 if self.rng.below(10) != 0 {
-                    self.with_daemon(host, |daemon| daemon.ledger.release(now, hold.request, 0));
+                    self.with_daemon(host, |daemon| daemon.ledger.release_reservation(now, hold.request, 0));
                 }
                 *self.totals.completed.entry(job.size).or_default() += 1;
                 None
@@ -243,17 +256,23 @@ impl Simulation {
     }
 
     fn poll_claim(&mut self, job_id: u32, job: &mut Job, host: usize, claim: Claim) -> usize {
-        let answer = self.claim(job_id, job.origin, id(host), claim);
+        let answer = self.claim(job_id, job.submitting_host, id(host), claim);
         match job.waiter.interpret_answer(self.now, id(host), answer) {
             None => 50,
             Some(ClaimOutcome::Unreserved) => panic!("a current daemon answered Open"),
             Some(ClaimOutcome::Granted(_)) => {
-                for (other, cancellation) in job.waiter.cancel(false, |other| other != id(host)) {
-                    self.claim(job_id, job.origin, other, cancellation);
+                for (other, cancellation) in job.waiter.cancel_claims(false, |other| other != id(host)) {
+                    self.claim(job_id, job.submitting_host, other, cancellation);
                 }
                 let Claim { request, fitting, count, .. } = claim;
-                let hold =
-                    Hold { host: id(host), request, acceptable_gpus: fitting, count, running_on: 0, age_seconds: 0 };
+                let hold = HoldReservationRequest {
+                    host: id(host),
+                    request,
+                    acceptable_gpus: fitting,
+                    count,
+                    running_on: 0,
+                    age_seconds: 0,
+                };
                 job.phase = JobPhase::LoggingIn(host, hold);
                 if self.rng.below(1_000) == 0 { 130_000 } else { self.rng.below(300) }
             }
@@ -269,9 +288,10 @@ impl Simulation {
         }
     }
 
-    fn claim(&mut self, pid: u32, origin: usize, target: NodeId, claim: Claim) -> Option<ClaimAnswer> {
+    fn claim(&mut self, pid: u32, submitting_host: usize, target: NodeId, claim: Claim) -> Option<ClaimAnswer> {
         let now = self.now;
-        self.with_daemon(origin, |daemon| daemon.claim(now, id(origin), target, claim, Some(pid))).flatten()
+        self.with_daemon(submitting_host, |daemon| daemon.claim(now, id(submitting_host), target, claim, Some(pid)))
+            .flatten()
     }
 
     /// Calls the daemon of `host`, if it is running, and carries out its output.
@@ -280,17 +300,17 @@ impl Simulation {
         let result = call(daemon);
         let (messages, topics) = (daemon.take_outgoing_messages(self.now, id(host)), daemon.take_events());
         for (to, message) in messages {
-            self.send(host, to.as_u64() as usize, message);
+            self.send_message(host, to.as_u64() as usize, message);
         }
         for topic in topics {
             match topic {
                 SubscriptionTopic::Sample => {
-                    self.schedule(30, Event::Sample(host));
+                    self.schedule_event(30, Event::Sample(host));
                 }
                 SubscriptionTopic::Waiter(job_id) => {
                     if let Some(job) = self.jobs.get_mut(&job_id).filter(|job| matches!(job.phase, JobPhase::Paused)) {
                         job.deadline = self.now;
-                        self.schedule(0, Event::Step(job_id));
+                        self.schedule_event(0, Event::Step(job_id));
                     }
                 }
             }
@@ -298,11 +318,11 @@ impl Simulation {
         Some(result)
     }
 
-    fn send(&mut self, from: usize, to: usize, message: Message) {
+    fn send_message(&mut self, from: usize, to: usize, message: Message) {
         let is_connected = self.hosts[from].partitioned_until.max(self.hosts[to].partitioned_until) <= self.now;
         if is_connected && self.rng.below(100) >= PACKET_LOSS_PERCENT {
             let millis = if self.rng.below(50) == 0 { self.rng.below(900) } else { 1 };
-            self.schedule(millis, Event::Deliver { from, to, message });
+            self.schedule_event(millis, Event::Deliver { from, to, message });
         }
     }
 }
@@ -318,7 +338,7 @@ fn gpus_are_never_double_booked_and_no_job_starves() {
         run_millis: |rng| if rng.below(500) == 0 { 60_000 } else { rng.below(2_000) },
         has_faults: true,
         // One lost grant can block a queue for two minutes.
-        wait_max: |_| Duration::from_secs(600),
+        wait_limit_for_gpu_count: |_| Duration::from_secs(600),
     };
     let totals = Simulation::run(workload, 1);
     // Waiters are killed at a fixed rate, so a size that was passed over would rarely complete.
@@ -326,7 +346,7 @@ fn gpus_are_never_double_booked_and_no_job_starves() {
         assert!(totals.completed[size] * 4 > submitted * 3, "size {size}: {totals:?}");
     }
     assert!(
-        totals.completed.values().sum::<u32>() > 9_000 && (1..50).contains(&totals.late_holder_count),
+        totals.completed.values().sum::<u32>() > 9_000 && (1..50).contains(&totals.lost_reservation_count),
         "{totals:?}"
     );
     assert!(totals.cancelled > 100 && totals.restarts > 20 && totals.partitions > 20, "{totals:?}");
@@ -342,7 +362,7 @@ fn hour_long_jobs_do_not_starve_waiters() {
         run_millis: |rng| HOUR_MILLIS - rng.below(HOUR_MILLIS / 4),
         has_faults: false,
         // Every job that was running at submission ends within an hour.
-        wait_max: |size| Duration::from_secs(if size == 1 { 3_700 } else { 7_400 }),
+        wait_limit_for_gpu_count: |size| Duration::from_secs(if size == 1 { 3_700 } else { 7_400 }),
     };
     let totals = Simulation::run(workload, 1);
     assert_eq!(totals.completed, totals.submitted);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::reservation::{RequestId, SETTLING_BIT, WAITERS_AHEAD_MASK};
+use crate::model::reservation::{RETRY_SOON_BIT, RequestId, WAITERS_AHEAD_MASK};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Number of hosts at which a request queues.
@@ -20,13 +20,13 @@ const MULTI_HOST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time between rounds, and the shorter time used while a host is settling.
 const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const SETTLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const HOST_NOT_READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a request that does not queue keeps trying: after a refusal (the user's previous job may just be releasing its
 /// GPU), after silence, and while a host is settling (a cold driver takes many seconds to answer).
-const RETRY_LIMIT_AFTER_REFUSAL: Duration = Duration::from_millis(300);
-const RETRY_LIMIT_WITHOUT_ANSWER: Duration = Duration::from_secs(3);
-const SETTLING_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT_AFTER_REFUSAL: Duration = Duration::from_millis(300);
+const RETRY_TIMEOUT_WITHOUT_ANSWER: Duration = Duration::from_secs(3);
+const HOST_NOT_READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long a request queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,34 +65,34 @@ pub enum BlockReason {
 #[derive(Clone, Debug)]
 pub struct Waiter {
     id: RequestId,
-    count: u8,
+    gpus_per_host: u8,
     wait_limit: WaitLimit,
     started_at: Timestamp,
     last_claim_at: Timestamp,
     /// The current attempt at every host asked so far.
-    attempts: BTreeMap<NodeId, u16>,
+    attempt_by_host: BTreeMap<NodeId, u16>,
     /// The claims that have not been cancelled.
     open_claims: BTreeMap<NodeId, Claim>,
     /// The obstacles met in this round.
     block_reasons: Vec<(BlockReason, NodeId)>,
     /// The end of the last round in which no host was settling.
-    settled_at: Timestamp,
+    hosts_last_ready_at: Timestamp,
     answer_timeout: Duration,
 }
 
 impl Waiter {
     /// Starts a request for `count` devices per host.
     #[must_use]
-    pub fn new(now: Timestamp, id: RequestId, count: u8, wait_limit: WaitLimit) -> Self {
-        let (attempts, open_claims) = (BTreeMap::new(), BTreeMap::new());
+    pub fn new(now: Timestamp, id: RequestId, gpus_per_host: u8, wait_limit: WaitLimit) -> Self {
+        let (attempt_by_host, open_claims) = (BTreeMap::new(), BTreeMap::new());
         Self {
             id,
-            count,
+            gpus_per_host,
             wait_limit,
             started_at: now,
             last_claim_at: now,
-            settled_at: now,
-            attempts,
+            hosts_last_ready_at: now,
+            attempt_by_host,
             open_claims,
             block_reasons: Vec::new(),
             answer_timeout: ANSWER_TIMEOUT,
@@ -107,7 +107,7 @@ impl Waiter {
     /// Chooses the busy hosts to queue at. Hosts that already have the claim come first, so that positions survive
     /// changes in the ranking.
     #[must_use]
-    pub fn shortlist(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
+    pub fn choose_hosts_to_queue_at(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
         ranked.sort_by_key(|host| !self.open_claims.contains_key(host));
         ranked.truncate(QUEUED_HOSTS_MAX);
         ranked
@@ -115,9 +115,13 @@ impl Waiter {
 
     /// Returns the claim to send to `host`.
     pub fn build_claim(&mut self, now: Timestamp, host: NodeId, acceptable_gpus: u32) -> Claim {
-        let request = RequestId { attempt: *self.attempts.entry(host).or_default(), ..self.id }.encode();
-        let claim =
-            Claim { request, fitting: acceptable_gpus, count: self.count, waits: self.wait_limit != WaitLimit::None };
+        let request = RequestId { attempt: *self.attempt_by_host.entry(host).or_default(), ..self.id }.encode();
+        let claim = Claim {
+            request,
+            fitting: acceptable_gpus,
+            count: self.gpus_per_host,
+            waits: self.wait_limit != WaitLimit::None,
+        };
         self.last_claim_at = now;
         self.open_claims.insert(host, claim);
         claim
@@ -131,11 +135,11 @@ impl Waiter {
         answer: Option<ClaimAnswer>,
     ) -> Option<ClaimOutcome> {
         let block_reason = match answer {
-            Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.count) => {
+            Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.gpus_per_host) => {
                 return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
             Some(ClaimAnswer::Open) => return Some(ClaimOutcome::Unreserved),
-            Some(ClaimAnswer::NotNow(flags)) if flags & SETTLING_BIT != 0 => BlockReason::Settling,
+            Some(ClaimAnswer::NotNow(flags)) if flags & RETRY_SOON_BIT != 0 => BlockReason::Settling,
             Some(ClaimAnswer::NotNow(flags)) => BlockReason::Queued(flags & WAITERS_AHEAD_MASK),
             Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < self.answer_timeout => return None,
             Some(ClaimAnswer::Given(_)) | None => BlockReason::Silent,
@@ -145,12 +149,12 @@ impl Waiter {
     }
 
     /// Returns the cancellations to send to the hosts that `is_selected` selects.
-    pub fn cancel(&mut self, keep_position: bool, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
+    pub fn cancel_claims(&mut self, keep_position: bool, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
         let mut cancelled = Vec::new();
         self.open_claims.retain(|host, claim| {
             if is_selected(*host) {
                 cancelled.push((*host, Claim { waits: keep_position, ..claim.cancellation() }));
-                self.attempts.entry(*host).and_modify(|attempt| *attempt = attempt.wrapping_add(1));
+                self.attempt_by_host.entry(*host).and_modify(|attempt| *attempt = attempt.wrapping_add(1));
             }
             !is_selected(*host)
         });
@@ -165,26 +169,26 @@ impl Waiter {
 
     /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
     pub fn end_round(&mut self, now: Timestamp) -> Option<Duration> {
-        let is_settling = matches!(self.most_promising_host(), Some((BlockReason::Settling, _)));
-        let retry_limit_without_queue = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
-            BlockReason::Settling => SETTLING_TIMEOUT,
-            BlockReason::Queued(_) => RETRY_LIMIT_AFTER_REFUSAL,
-            BlockReason::Silent => RETRY_LIMIT_WITHOUT_ANSWER,
+        let is_best_host_not_ready = matches!(self.most_promising_host(), Some((BlockReason::Settling, _)));
+        let retry_timeout_without_queue = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
+            BlockReason::Settling => HOST_NOT_READY_TIMEOUT,
+            BlockReason::Queued(_) => RETRY_TIMEOUT_AFTER_REFUSAL,
+            BlockReason::Silent => RETRY_TIMEOUT_WITHOUT_ANSWER,
         });
-        let retry_limit_without_queue = retry_limit_without_queue.max().unwrap_or_default();
-        if !is_settling {
-            self.settled_at = now;
+        let retry_timeout_without_queue = retry_timeout_without_queue.max().unwrap_or_default();
+        if !is_best_host_not_ready {
+            self.hosts_last_ready_at = now;
         }
         // A host whose sensor has stopped is settling for ever, and must not be polled at the fast rate.
-        let delay = if is_settling && now.since(self.settled_at) < SETTLING_TIMEOUT {
-            SETTLING_POLL_INTERVAL
+        let delay = if is_best_host_not_ready && now.since(self.hosts_last_ready_at) < HOST_NOT_READY_TIMEOUT {
+            HOST_NOT_READY_POLL_INTERVAL
         } else {
             CLAIM_RETRY_INTERVAL
         };
         let (limit, delay) = match self.wait_limit {
-            WaitLimit::None => (retry_limit_without_queue, SETTLING_POLL_INTERVAL),
+            WaitLimit::None => (retry_timeout_without_queue, HOST_NOT_READY_POLL_INTERVAL),
             // A short wait must not fail where no wait would succeed.
-            WaitLimit::For(limit) if is_settling => (limit.max(SETTLING_TIMEOUT), delay),
+            WaitLimit::For(limit) if is_best_host_not_ready => (limit.max(HOST_NOT_READY_TIMEOUT), delay),
             WaitLimit::For(limit) => (limit, delay),
             WaitLimit::Forever => (Duration::MAX, delay),
         };
@@ -221,8 +225,8 @@ mod tests {
     }
 
     #[test]
-    fn no_wait_request_retries_while_gpu_state_is_unknown() {
-        for (flags, second, retries) in [(SETTLING_BIT, 10, true), (SETTLING_BIT, 20, false), (0, 1, false)] {
+    fn unqueued_request_is_retried_while_gpu_state_is_unknown() {
+        for (flags, second, retries) in [(RETRY_SOON_BIT, 10, true), (RETRY_SOON_BIT, 20, false), (0, 1, false)] {
             let mut waiter = waiter(WaitLimit::None);
             waiter.interpret_answer(at_seconds(second), HOST, Some(ClaimAnswer::NotNow(flags)));
             assert_eq!(waiter.end_round(at_seconds(second)).is_some(), retries);
@@ -234,7 +238,7 @@ mod tests {
         let mut waiter = waiter(WaitLimit::Forever);
         let first = waiter.build_claim(at_seconds(0), HOST, 1);
         assert_eq!(waiter.build_claim(at_seconds(1), HOST, 1), first);
-        assert_eq!(waiter.cancel(false, |_| true), [(HOST, first.cancellation())]);
+        assert_eq!(waiter.cancel_claims(false, |_| true), [(HOST, first.cancellation())]);
         assert_ne!(waiter.build_claim(at_seconds(2), HOST, 1).request, first.request);
     }
 
@@ -242,7 +246,7 @@ mod tests {
     fn request_stays_queued_when_host_ranking_changes() {
         let mut waiter = waiter(WaitLimit::Forever);
         waiter.build_claim(at_seconds(0), HOST, 1);
-        let shortlist = waiter.shortlist((0..100).map(NodeId::from_u64).collect());
-        assert!(shortlist.contains(&HOST) && shortlist.len() == QUEUED_HOSTS_MAX);
+        let choose_hosts_to_queue_at = waiter.choose_hosts_to_queue_at((0..100).map(NodeId::from_u64).collect());
+        assert!(choose_hosts_to_queue_at.contains(&HOST) && choose_hosts_to_queue_at.len() == QUEUED_HOSTS_MAX);
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::idle::{GpuActivity, GraphicsUsage};
-use super::{FreeGpuThresholds, entries, is_runtime_suspended, kfd, mark_suspended, read_number, read_text};
+use super::{FreeGpuThresholds, directory_entries, is_runtime_suspended, kfd, mark_suspended, read_number, read_text};
 use crate::facts::{Gpu, GpuUnusableReason, GpuVendor};
 use crate::sensors::machine::{LocalMachine, read};
 
@@ -26,19 +26,19 @@ fn is_integrated(device: &Path) -> bool {
     let has_discrete_gpu_files = ["mem_busy_percent", "pcie_bw"].iter().any(|file| device.join(file).exists())
         || read_text(&device.join("mem_info_vram_vendor")).is_some_and(|vendor| vendor != "unknown")
         || read_text(&device.join("product_name")).is_some()
-        || entries(&device.join("hwmon")).any(|hwmon| hwmon.join("pwm1").exists());
+        || directory_entries(&device.join("hwmon")).any(|hwmon| hwmon.join("pwm1").exists());
     !has_discrete_gpu_files && device.join("mem_info_gtt_total").exists()
 }
 
 /// The AMD GPUs among `cards`, each at the position of its ROCm device number.
-pub(super) fn read_all(
+pub(super) fn read_amd_gpus(
     machine: &LocalMachine,
     cards: &[PathBuf],
-    rule: FreeGpuThresholds,
+    thresholds: FreeGpuThresholds,
     use_integrated: bool,
 ) -> Vec<Gpu> {
     let cards: Vec<&Path> = cards.iter().map(PathBuf::as_path).filter(|card| is_amd_card(card)).collect();
-    let nodes = kfd::nodes(machine);
+    let nodes = kfd::read_gpu_nodes(machine);
     let node_cards: Vec<Option<&Path>> = nodes.iter().map(|node| node.card(&cards)).collect();
     let read_gpu = |card: &Path, node: Option<&kfd::KfdTopologyNode>| {
         let gpu = gpu_with_model(model(machine, &card.join("device")));
@@ -48,7 +48,7 @@ pub(super) fn read_all(
             gpu.into_unusable(GpuUnusableReason::ComputeDisabled)
         } else {
             let partitions = node_cards.iter().filter(|other| **other == Some(card)).count().max(1);
-            read_gpu_usage(machine, card, node, partitions as u64, gpu, rule)
+            read_gpu_usage(machine, card, node, partitions as u64, gpu, thresholds)
         }
     };
     let mut list = Vec::new();
@@ -75,7 +75,7 @@ fn read_gpu_usage(
     node: Option<&kfd::KfdTopologyNode>,
     partitions: u64,
     mut gpu: Gpu,
-    rule: FreeGpuThresholds,
+    thresholds: FreeGpuThresholds,
 ) -> Gpu {
     let device = card.join("device");
     // An APU also computes in system memory (GTT).
@@ -91,9 +91,9 @@ fn read_gpu_usage(
         return mark_suspended(gpu);
     }
     let has_display =
-        entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
+        directory_entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
     let activity = GpuActivity {
-        compute_pids: node.and_then(|node| node.processes(machine)),
+        compute_pids: node.and_then(|node| node.process_ids(machine)),
         graphics: if has_display { GraphicsUsage::Desktop } else { GraphicsUsage::Unlisted },
         used_bytes: read_memory("used"),
         is_exclusive: false,
@@ -101,9 +101,9 @@ fn read_gpu_usage(
     gpu.memory_free_bytes =
         gpu.memory_total_bytes.zip(activity.used_bytes).map(|(total, used)| total.saturating_sub(used));
     gpu.utilization_percent = read_number(&device.join("gpu_busy_percent")).and_then(|busy| u8::try_from(busy).ok());
-    gpu.temperature_celsius = entries(&device.join("hwmon"))
+    gpu.temperature_celsius = directory_entries(&device.join("hwmon"))
         .find_map(|hwmon| u8::try_from(read_number(&hwmon.join("temp1_input"))? / 1_000).ok());
-    let mut gpu = rule.fill_users_and_free_state(machine, gpu, &activity);
+    let mut gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     if activity.compute_pids.is_none()
         && gpu.utilization_percent.is_some_and(|percent| percent >= BUSY_UTILIZATION_PERCENT)
     {

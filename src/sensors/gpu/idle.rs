@@ -63,7 +63,12 @@ pub(super) enum GraphicsUsage {
 
 impl FreeGpuThresholds {
     /// Completes `gpu` with its users and whether it is free.
-    pub(super) fn fill_users_and_free_state(self, machine: &LocalMachine, mut gpu: Gpu, activity: &GpuActivity) -> Gpu {
+    pub(super) fn set_gpu_users_and_availability(
+        self,
+        machine: &LocalMachine,
+        mut gpu: Gpu,
+        activity: &GpuActivity,
+    ) -> Gpu {
         if let Some(pids) = &activity.compute_pids {
             let owner = |pid: &u32| fs::metadata(machine.proc.join(pid.to_string())).ok().map(|process| process.uid());
             let owners: BTreeSet<u32> = pids.iter().filter_map(owner).collect();

@@ -20,7 +20,7 @@ pub(super) fn is_intel_card(card: &Path) -> bool {
     read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && total_memory(card).is_some()
 }
 
-pub(super) fn read_card(machine: &LocalMachine, card: &Path, rule: FreeGpuThresholds) -> Option<Gpu> {
+pub(super) fn read_card(machine: &LocalMachine, card: &Path, thresholds: FreeGpuThresholds) -> Option<Gpu> {
     if !is_intel_card(card) {
         return None;
     }
@@ -32,5 +32,5 @@ pub(super) fn read_card(machine: &LocalMachine, card: &Path, rule: FreeGpuThresh
     }
     let free = read_number(&card.join("lmem_avail_bytes"));
     let activity = GpuActivity { used_bytes: free.map(|free| total.saturating_sub(free)), ..GpuActivity::default() };
-    Some(rule.fill_users_and_free_state(machine, Gpu { memory_free_bytes: free, ..gpu }, &activity))
+    Some(thresholds.set_gpu_users_and_availability(machine, Gpu { memory_free_bytes: free, ..gpu }, &activity))
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{entries, numbered_entries, read_number, read_value_for_key};
+use super::{directory_entries, numbered_entries, read_number, read_value_for_key};
 use crate::sensors::machine::LocalMachine;
 
 const KFD_DIR: &str = "class/kfd/kfd";
@@ -17,7 +17,7 @@ pub(super) struct KfdTopologyNode {
 }
 
 /// The GPU nodes in ROCm's order. Empty if the kernel has no KFD.
-pub(super) fn nodes(machine: &LocalMachine) -> Vec<KfdTopologyNode> {
+pub(super) fn read_gpu_nodes(machine: &LocalMachine) -> Vec<KfdTopologyNode> {
     let read_node = |path: &Path| {
         // CPU nodes have id 0.
         let gpu_id = read_number(&path.join("gpu_id")).filter(|id| *id != 0)?;
@@ -47,11 +47,12 @@ impl KfdTopologyNode {
     }
 
     /// The processes that have memory or a queue on this node, if the kernel lists processes.
-    pub fn processes(&self, machine: &LocalMachine) -> Option<Vec<u32>> {
+    pub fn process_ids(&self, machine: &LocalMachine) -> Option<Vec<u32>> {
         let directory = machine.sys.join(KFD_DIR).join("proc");
         let uses_node = |process: &Path| {
             read_number(&process.join(format!("vram_{}", self.gpu_id))).is_some_and(|bytes| bytes > 0)
-                || entries(&process.join("queues")).any(|queue| read_number(&queue.join("gpuid")) == Some(self.gpu_id))
+                || directory_entries(&process.join("queues"))
+                    .any(|queue| read_number(&queue.join("gpuid")) == Some(self.gpu_id))
         };
         let pids = numbered_entries(&directory, "").into_iter().filter(|(_, path)| uses_node(path)).map(|(pid, _)| pid);
         directory.is_dir().then(|| pids.collect())

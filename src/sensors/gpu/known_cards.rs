@@ -25,10 +25,14 @@ impl KnownCards {
         if std::mem::replace(&mut self.driver_bound_card_count, driver_bound_card_count) != driver_bound_card_count {
             self.cards.clear();
         }
-        if reading.trouble.is_some() { reading } else { Gpus { trouble: None, list: self.merge(reading.list) } }
+        if reading.trouble.is_some() {
+            reading
+        } else {
+            Gpus { trouble: None, list: self.merge_with_known_cards(reading.list) }
+        }
     }
 
-    fn merge(&mut self, list: Vec<Gpu>) -> Vec<Gpu> {
+    fn merge_with_known_cards(&mut self, list: Vec<Gpu>) -> Vec<Gpu> {
         let (nvidia_gpus, others): (Vec<Gpu>, Vec<Gpu>) =
             list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
         let current: Vec<&[Gpu]> = nvidia_gpus.chunk_by(|a, b| a.mig && a.driver_index == b.driver_index).collect();
@@ -38,8 +42,8 @@ impl KnownCards {
         self.cards = if current.len() == self.cards.len() {
             self.cards.iter().zip(current).map(|(known, card)| merge_card(known, Some(card))).collect()
         } else if current.len() < self.cards.len() && current.iter().all(is_known_or_failed) {
-            let find = |known: &GpusOnCard| current.iter().copied().find(|card| is_same(known, card));
-            self.cards.iter().map(|known| merge_card(known, find(known))).collect()
+            let find_current_card = |known: &GpusOnCard| current.iter().copied().find(|card| is_same(known, card));
+            self.cards.iter().map(|known| merge_card(known, find_current_card(known))).collect()
         } else {
             current.into_iter().map(<[Gpu]>::to_vec).collect()
         };
@@ -52,7 +56,7 @@ fn has_failed(card: &[Gpu]) -> bool {
 }
 
 fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
-    let identity = |gpu: &Gpu| Gpu {
+    let copy_static_properties = |gpu: &Gpu| Gpu {
         model: gpu.model.clone(),
         memory_total_bytes: gpu.memory_total_bytes,
         memory_driver_bytes: gpu.memory_driver_bytes,
@@ -64,11 +68,14 @@ fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
         ..Gpu::default()
     };
     // Suspending a card neither repairs nor enables it.
-    let suspended = |gpu: &Gpu| gpu.unusable.into_iter().fold(mark_suspended(identity(gpu)), Gpu::into_unusable);
+    let suspended =
+        |gpu: &Gpu| gpu.unusable.into_iter().fold(mark_suspended(copy_static_properties(gpu)), Gpu::into_unusable);
     match current {
         Some(card) if card[0].asleep => known.iter().map(suspended).collect(),
         Some(card) if !has_failed(card) => card.to_vec(),
-        Some(_) | None => known.iter().map(|gpu| identity(gpu).into_unusable(GpuUnusableReason::Failed)).collect(),
+        Some(_) | None => {
+            known.iter().map(|gpu| copy_static_properties(gpu).into_unusable(GpuUnusableReason::Failed)).collect()
+        }
     }
 }
 
@@ -96,19 +103,22 @@ mod tests {
         let instance = Gpu { mig: true, ..card(0, "a") };
         let healthy = vec![instance.clone(), instance, card(1, "b")];
         let mut known = KnownCards::default();
-        assert_eq!(known.merge(healthy.clone()), healthy);
-        assert_eq!(states(&known.merge(vec![nvidia::failed_gpu(None), card(1, "b")])), [Failed, Failed, Free]);
-        let renumbered = known.merge(vec![card(0, "b")]);
+        assert_eq!(known.merge_with_known_cards(healthy.clone()), healthy);
+        assert_eq!(
+            states(&known.merge_with_known_cards(vec![nvidia::failed_gpu(None), card(1, "b")])),
+            [Failed, Failed, Free]
+        );
+        let renumbered = known.merge_with_known_cards(vec![card(0, "b")]);
         assert_eq!((states(&renumbered), renumbered[2].driver_index), (vec![Failed, Failed, Free], Some(0)));
-        assert_eq!(states(&known.merge(Vec::new())), [Failed; 3]);
-        assert_eq!(known.merge(healthy.clone()), healthy);
+        assert_eq!(states(&known.merge_with_known_cards(Vec::new())), [Failed; 3]);
+        assert_eq!(known.merge_with_known_cards(healthy.clone()), healthy);
     }
 
     #[test]
     fn suspended_card_keeps_its_memory_size() {
         let mut known = KnownCards::default();
-        known.merge(vec![card(0, "a")]);
-        let list = known.merge(vec![mark_suspended(Gpu::default())]);
+        known.merge_with_known_cards(vec![card(0, "a")]);
+        let list = known.merge_with_known_cards(vec![mark_suspended(Gpu::default())]);
         assert_eq!((list[0].asleep, list[0].state(), list[0].memory_total_bytes), (true, Free, Some(40 << 30)));
     }
 }

@@ -45,16 +45,16 @@ pub fn nvidia_card_count(machine: &LocalMachine) -> usize {
 /// Takes readings, and keeps NVIDIA's library initialised between them.
 #[derive(Debug, Default)]
 pub struct GpuReader {
-    nvidia: nvidia::Driver,
+    nvidia: nvidia::NvidiaDriver,
 }
 
 impl GpuReader {
     /// All GPUs, grouped by vendor and in each vendor's device order.
-    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeGpuThresholds, use_integrated: bool) -> Gpus {
+    pub fn read_all(&mut self, machine: &LocalMachine, thresholds: FreeGpuThresholds, use_integrated: bool) -> Gpus {
         let cards = drm_cards(machine);
-        let mut gpus = self.nvidia.read_all(machine, rule);
-        gpus.list.extend(amd::read_all(machine, &cards, rule, use_integrated));
-        gpus.list.extend(cards.iter().filter_map(|card| intel::read_card(machine, card, rule)));
+        let mut gpus = self.nvidia.read_all(machine, thresholds);
+        gpus.list.extend(amd::read_amd_gpus(machine, &cards, thresholds, use_integrated));
+        gpus.list.extend(cards.iter().filter_map(|card| intel::read_card(machine, card, thresholds)));
         gpus
     }
 }
@@ -62,27 +62,29 @@ impl GpuReader {
 /// The compute processes in a reading whose owners can be looked up.
 #[must_use]
 pub fn compute_processes(machine: &LocalMachine, gpus: &Gpus) -> Vec<GpuProcess> {
-    let uses =
+    let pids_with_gpu_index =
         gpus.list.iter().zip(0..u32::BITS).flat_map(|(gpu, slot)| gpu.compute_pids.iter().map(move |pid| (*pid, slot)));
-    uses.filter_map(|(pid, slot)| {
-        let uid = fs::metadata(machine.proc.join(pid.to_string())).ok()?.uid();
-        Some(GpuProcess { pid, uid, gpu: 1 << slot })
-    })
-    .collect()
+    pids_with_gpu_index
+        .filter_map(|(pid, slot)| {
+            let uid = fs::metadata(machine.proc.join(pid.to_string())).ok()?.uid();
+            Some(GpuProcess { pid, uid, gpu: 1 << slot })
+        })
+        .collect()
 }
 
 fn drm_cards(machine: &LocalMachine) -> Vec<PathBuf> {
     numbered_entries(&machine.sys.join("class/drm"), "card").into_iter().map(|(_, path)| path).collect()
 }
 
-fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+fn directory_entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 /// The entries of `directory` whose name is `prefix` and a number, in numeric order.
 fn numbered_entries(directory: &Path, prefix: &str) -> Vec<(u32, PathBuf)> {
     let number = |path: &Path| path.file_name()?.to_str()?.strip_prefix(prefix)?.parse().ok();
-    let mut found: Vec<(u32, PathBuf)> = entries(directory).filter_map(|path| Some((number(&path)?, path))).collect();
+    let mut found: Vec<(u32, PathBuf)> =
+        directory_entries(directory).filter_map(|path| Some((number(&path)?, path))).collect();
     found.sort_unstable();
     found
 }

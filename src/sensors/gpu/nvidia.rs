@@ -9,8 +9,8 @@ use nvml_wrapper::error::NvmlError;
 
 use super::processes::MPS_NAME;
 use super::{
-    FreeGpuThresholds, entries, is_runtime_suspended, mark_suspended, nvml, read_number, read_text, read_value_for_key,
-    smi,
+    FreeGpuThresholds, directory_entries, is_runtime_suspended, mark_suspended, nvml, read_number, read_text,
+    read_value_for_key, smi,
 };
 use crate::facts::{DriverFault, Gpu, GpuUnusableReason, Gpus};
 use crate::sensors::machine::{LocalMachine, read};
@@ -38,15 +38,15 @@ pub(super) fn is_wsl(machine: &LocalMachine) -> bool {
 
 /// What is kept between readings.
 #[derive(Debug, Default)]
-pub(super) struct Driver {
+pub(super) struct NvidiaDriver {
     /// The library and the number of cards that it was initialised with. Initialising takes up to 3 s per card.
     library: Option<(Nvml, usize)>,
     /// When the processes were last searched for MPS, and whether it was found.
-    mps_scan: Option<(Instant, bool)>,
+    last_mps_scan: Option<(Instant, bool)>,
 }
 
-impl Driver {
-    pub fn read_all(&mut self, machine: &LocalMachine, rule: FreeGpuThresholds) -> Gpus {
+impl NvidiaDriver {
+    pub fn read_all(&mut self, machine: &LocalMachine, thresholds: FreeGpuThresholds) -> Gpus {
         // Every early return closes the library.
         let library = self.library.take();
         if !is_driver_loaded(machine) {
@@ -60,9 +60,9 @@ impl Driver {
         if !cards.is_empty() && cards.iter().all(|card| card.asleep) {
             return Gpus { trouble: None, list: cards };
         }
-        let library = library.filter(|(_, count)| *count == cards.len() && !nvml::was_replaced());
-        let reading = library.map_or_else(nvml::open, |(library, _)| Ok(library)).and_then(|library| {
-            let list = nvml::read_all(&library, machine, &cards, rule)?;
+        let library = library.filter(|(_, count)| *count == cards.len() && !nvml::was_library_replaced());
+        let reading = library.map_or_else(nvml::open_library, |(library, _)| Ok(library)).and_then(|library| {
+            let list = nvml::read_all(&library, machine, &cards, thresholds)?;
             // An open library would keep an administrator from resetting the card or changing its MIG mode.
             let needs_administrator =
                 |gpu: &Gpu| matches!(gpu.unusable, Some(GpuUnusableReason::Failed | GpuUnusableReason::NoMigInstances));
@@ -74,7 +74,7 @@ impl Driver {
             Err(NvmlError::LibRmVersionMismatch) => {
                 return Gpus { trouble: Some(DriverFault::NeedsReboot), list: cards };
             }
-            Err(error) => match smi::read_all(machine, &cards, rule) {
+            Err(error) => match smi::read_all(machine, &cards, thresholds) {
                 list if list.is_empty() && nvml::is_card_failure(&error) => {
                     cards.iter().map(|card| failed_gpu(Some(card))).collect()
                 }
@@ -91,8 +91,8 @@ impl Driver {
     /// The control daemon has no GPU context, so the driver does not list it.
     fn is_mps_running(&mut self, machine: &LocalMachine) -> bool {
         let is_mps = |process: PathBuf| read_text(&process.join("comm")).as_deref() == Some(MPS_NAME);
-        self.mps_scan.take_if(|(time, _)| time.elapsed() >= MPS_SCAN_INTERVAL);
-        self.mps_scan.get_or_insert_with(|| (Instant::now(), entries(&machine.proc).any(is_mps))).1
+        self.last_mps_scan.take_if(|(time, _)| time.elapsed() >= MPS_SCAN_INTERVAL);
+        self.last_mps_scan.get_or_insert_with(|| (Instant::now(), directory_entries(&machine.proc).any(is_mps))).1
     }
 }
 
@@ -104,7 +104,7 @@ pub(super) fn devices_bound_to_driver(machine: &LocalMachine) -> Vec<PathBuf> {
             && read_value_for_key(&device.join("uevent"), "DRIVER=")
                 .map_or_else(|| gpu_information_file(machine, device).exists(), |driver| driver == "nvidia")
     };
-    let mut devices: Vec<PathBuf> = entries(&machine.sys.join("bus/pci/devices")).filter(is_bound).collect();
+    let mut devices: Vec<PathBuf> = directory_entries(&machine.sys.join("bus/pci/devices")).filter(is_bound).collect();
     devices.sort_unstable();
     devices
 }

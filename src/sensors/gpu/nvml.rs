@@ -22,17 +22,17 @@ use crate::sensors::machine::{LocalMachine, read};
 pub(super) const NVML_LIBRARY_NAME: &str = "libnvidia-ml.so.1";
 
 /// The recovery actions "reset", "reboot" and "drain and reset" (`nvmlDeviceGpuRecoveryAction_t`).
-const RESET_ACTIONS: [u64; 3] = [1, 2, 4];
+const RESET_REQUIRED_ACTION_CODES: [u64; 3] = [1, 2, 4];
 
 /// Room for the path of a process's executable.
 const PROCESS_NAME_MAX: usize = 4_096;
 
-pub(super) fn open() -> Result<Nvml, NvmlError> {
+pub(super) fn open_library() -> Result<Nvml, NvmlError> {
     Nvml::builder().lib_path(OsStr::new(NVML_LIBRARY_NAME)).init()
 }
 
 /// Whether an upgrade has replaced the loaded library. Only the new one shows the version mismatch that jobs get.
-pub(super) fn was_replaced() -> bool {
+pub(super) fn was_library_replaced() -> bool {
     let maps = read(Path::new("/proc/self/maps")).unwrap_or_default();
     maps.lines().any(|line| line.contains("libnvidia-ml.so") && line.ends_with("(deleted)"))
 }
@@ -42,10 +42,10 @@ pub(super) fn read_all(
     nvml: &Nvml,
     machine: &LocalMachine,
     pci_cards: &[Gpu],
-    rule: FreeGpuThresholds,
+    thresholds: FreeGpuThresholds,
 ) -> Result<Vec<Gpu>, NvmlError> {
     let can_list_processes = !nvml.sys_driver_version().is_ok_and(|version| has_broken_process_lists(&version));
-    let reader = NvmlReader { machine, rule, can_list_processes, smi_processes: OnceCell::new() };
+    let reader = NvmlReader { machine, thresholds, can_list_processes, smi_processes: OnceCell::new() };
     let count = u8::try_from(nvml.device_count()?).unwrap_or(u8::MAX);
     let (mut list, mut hidden) = (Vec::new(), 0);
     for index in 0..count {
@@ -91,12 +91,12 @@ fn needs_repair(device: &Device<'_>) -> bool {
         SampleValue::I64(value) => value.try_into().ok(),
         SampleValue::F64(_) => None,
     };
-    field(NVML_FI_DEV_GET_GPU_RECOVERY_ACTION).is_some_and(|action| RESET_ACTIONS.contains(&action))
+    field(NVML_FI_DEV_GET_GPU_RECOVERY_ACTION).is_some_and(|action| RESET_REQUIRED_ACTION_CODES.contains(&action))
         || field(NVML_FI_DEV_REMAPPED_FAILURE).is_some_and(|failure| failure != 0)
 }
 
 /// The compute slices of a MIG instance and of the GPU instance whose memory it shares: 1 and 3 for `MIG 1c.3g.71gb`.
-fn shared_slices(model: &str) -> Option<(u64, u64)> {
+fn parse_mig_slice_counts(model: &str) -> Option<(u64, u64)> {
     let (own, rest) = model.split_once("MIG ")?.1.split_once("c.")?;
     let (own, all) = (own.parse().ok()?, rest.split_once("g.")?.0.parse().ok()?);
     (1..all).contains(&own).then_some((own, all))
@@ -104,7 +104,7 @@ fn shared_slices(model: &str) -> Option<(u64, u64)> {
 
 struct NvmlReader<'a> {
     machine: &'a LocalMachine,
-    rule: FreeGpuThresholds,
+    thresholds: FreeGpuThresholds,
     /// Whether NVML's process calls are safe to use.
     can_list_processes: bool,
     smi_processes: OnceCell<Option<smi::ComputeProcesses>>,
@@ -145,7 +145,7 @@ impl NvmlReader<'_> {
         let used_bytes = match device.memory_info() {
             Ok(memory) => {
                 // Each instance reports all of the shared memory. Offering it to each would promise it twice.
-                let (own, all) = shared_slices(&gpu.model).unwrap_or((1, 1));
+                let (own, all) = parse_mig_slice_counts(&gpu.model).unwrap_or((1, 1));
                 let [total, used, free] = [memory.total, memory.used, memory.free].map(|bytes| Some(bytes / all * own));
                 nvidia::set_memory(&mut gpu, total, used, free);
                 used
@@ -184,27 +184,30 @@ impl NvmlReader<'_> {
                 list.iter().any(|process| process.is_graphics) && device.is_display_active().unwrap_or(false);
             graphics_processes.retain(|drawing| list.iter().all(|process| process.pid != drawing.pid));
             list.append(&mut graphics_processes);
-            processes::jobs(&list, has_display, is_exclusive, gpu.memory_total_bytes)
+            processes::job_pids(&list, has_display, is_exclusive, gpu.memory_total_bytes)
         });
         let activity = GpuActivity { compute_pids: compute, graphics, used_bytes, is_exclusive };
-        let gpu = self.rule.fill_users_and_free_state(self.machine, gpu, &activity);
+        let gpu = self.thresholds.set_gpu_users_and_availability(self.machine, gpu, &activity);
         Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
     }
 
     fn compute_processes(&self, device: &Device<'_>, mig: bool, graphics: &[Process]) -> Option<Vec<Process>> {
         match self.can_list_processes.then(|| device.running_compute_processes()) {
             Some(Ok(list)) => {
-                let describe = |info: &ProcessInfo| Process {
+                let to_compute_process = |info: &ProcessInfo| Process {
                     name: device.nvml().sys_process_name(info.pid, PROCESS_NAME_MAX).unwrap_or_default(),
                     is_compute: true,
                     is_graphics: graphics.iter().any(|process| process.pid == info.pid),
                     ..to_process(info)
                 };
-                Some(with_mps_clients(device, list.iter().map(describe).collect()))
+                Some(with_mps_clients(device, list.iter().map(to_compute_process).collect()))
             }
             // nvidia-smi attributes processes to cards, not to instances.
             None | Some(Err(NvmlError::FunctionNotFound | NvmlError::FailedToLoadSymbol(_))) if !mig => Some(
-                self.smi_processes.get_or_init(smi::ComputeProcesses::read).as_ref()?.on_card(&device.uuid().ok()?),
+                self.smi_processes
+                    .get_or_init(smi::ComputeProcesses::read)
+                    .as_ref()?
+                    .processes_on_card(&device.uuid().ok()?),
             ),
             None | Some(Err(_)) => None,
         }

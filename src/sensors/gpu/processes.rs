@@ -21,19 +21,19 @@ pub(super) struct Process {
 }
 
 impl Process {
-    fn is_named(&self, prefix: &str) -> bool {
+    fn name_starts_with(&self, prefix: &str) -> bool {
         let executable = self.name.split(' ').next().unwrap_or_default();
         executable.rsplit('/').next().is_some_and(|name| name.starts_with(prefix))
     }
 
     /// The server outlives its clients, which are listed as processes of their own.
     fn is_idle_mps_server(&self) -> bool {
-        self.is_named(MPS_NAME) && self.bytes.is_some_and(|bytes| bytes <= IDLE_MPS_SERVER_BYTES_MAX)
+        self.name_starts_with(MPS_NAME) && self.bytes.is_some_and(|bytes| bytes <= IDLE_MPS_SERVER_BYTES_MAX)
     }
 
     /// Compositors and browsers open a compute context too. So does training that renders its own scenes.
     fn may_be_desktop(&self) -> bool {
-        self.is_compute && self.is_graphics && !self.name.is_empty() && !self.is_named("python")
+        self.is_compute && self.is_graphics && !self.name.is_empty() && !self.name_starts_with("python")
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
 }
 
 /// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
-pub(super) fn jobs(
+pub(super) fn job_pids(
     processes: &[Process],
     has_display: bool,
     is_exclusive: bool,
@@ -64,8 +64,13 @@ pub(super) fn jobs(
     let is_desktop = has_desktop
         && !is_exclusive
         && total_bytes(processes.iter().filter(|process| process.may_be_desktop())).is_some_and(|bytes| bytes <= limit);
-    let is_exempt = |process: &Process| process.is_idle_mps_server() || (is_desktop && process.may_be_desktop());
-    processes.iter().filter(|process| process.is_compute && !is_exempt(process)).map(|process| process.pid).collect()
+    let is_background_process =
+        |process: &Process| process.is_idle_mps_server() || (is_desktop && process.may_be_desktop());
+    processes
+        .iter()
+        .filter(|process| process.is_compute && !is_background_process(process))
+        .map(|process| process.pid)
+        .collect()
 }
 
 #[cfg(test)]
@@ -79,13 +84,13 @@ mod tests {
     #[test]
     fn exemption_needs_display_or_graphics_process() {
         let processes = [drawing_process(1, "chromium", true), drawing_process(2, "Xorg", false)];
-        assert_eq!(jobs(&processes[..1], false, false, None), [1]);
-        assert!(jobs(&processes[..1], true, false, None).is_empty());
-        assert!(jobs(&processes, false, false, None).is_empty());
+        assert_eq!(job_pids(&processes[..1], false, false, None), [1]);
+        assert!(job_pids(&processes[..1], true, false, None).is_empty());
+        assert!(job_pids(&processes, false, false, None).is_empty());
     }
 
     #[test]
     fn process_with_unknown_name_is_a_job() {
-        assert_eq!(jobs(&[drawing_process(1, "", true)], true, false, None), [1]);
+        assert_eq!(job_pids(&[drawing_process(1, "", true)], true, false, None), [1]);
     }
 }

@@ -25,7 +25,7 @@ const COLUMNS: [&str; 12] = [
     "mig.mode.current",
     "gpu_recovery_action",
 ];
-const OPTIONAL_COLUMNS: usize = 2;
+const OPTIONAL_COLUMN_COUNT: usize = 2;
 const EXIT_INVALID_ARGUMENT: i32 = 2;
 
 const CSV_FORMAT: &str = "--format=csv,noheader,nounits";
@@ -37,20 +37,20 @@ const FAILED_CARD_PREFIX: &str = "Unable to ";
 const FAILED_CARD_VALUES: [&str; 3] = ["[GPU is lost]", "[GPU requires reset]", "[Unknown Error]"];
 
 /// Parts of the recovery actions that mean a failed card. "Drain and Reset" is one of them.
-const RESET_ACTIONS: [&str; 2] = ["Reset", "Reboot"];
+const RESET_REQUIRED_ACTIONS: [&str; 2] = ["Reset", "Reboot"];
 
 /// Where WSL 2 mounts the program. A service's `PATH` lacks that directory.
 const WSL_PROGRAM: &str = "/usr/lib/wsl/lib/nvidia-smi";
 
 /// Reads every card. `pci_cards` is what the kernel lists.
-pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeGpuThresholds) -> Vec<Gpu> {
-    let text = query(&[]);
+pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], thresholds: FreeGpuThresholds) -> Vec<Gpu> {
+    let text = query_gpus(&[]);
     let processes = ComputeProcesses::read();
-    let worn_out = remapping_failures();
+    let remap_failed_uuids = uuids_with_remap_failure();
     let parse = |line: &str| {
-        let gpu = parse_row(machine, line, processes.as_ref(), rule)?;
-        let is_worn_out = gpu.card_uuid.as_ref().is_some_and(|uuid| worn_out.contains(uuid));
-        Some(if is_worn_out { gpu.into_unusable(GpuUnusableReason::Failed) } else { gpu })
+        let gpu = parse_row(machine, line, processes.as_ref(), thresholds)?;
+        let has_remap_failure = gpu.card_uuid.as_ref().is_some_and(|uuid| remap_failed_uuids.contains(uuid));
+        Some(if has_remap_failure { gpu.into_unusable(GpuUnusableReason::Failed) } else { gpu })
     };
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
     let mut rows: BTreeMap<u8, Gpu> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
@@ -59,7 +59,7 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeGpuT
     // Some versions stop at the first failed card, but still answer for the others one by one.
     let count = if failures > 0 { listed_count.max(pci_cards.len()) } else { listed_count };
     let read_card = |index: u8| {
-        let gpu = rows.remove(&index).or_else(|| query(&["-i", &index.to_string()]).lines().find_map(parse));
+        let gpu = rows.remove(&index).or_else(|| query_gpus(&["-i", &index.to_string()]).lines().find_map(parse));
         Gpu {
             driver_index: Some(index),
             ..gpu.unwrap_or_else(|| nvidia::failed_gpu(pci_cards.get(usize::from(index))))
@@ -69,24 +69,25 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeGpuT
 }
 
 /// The output of a GPU query. One failed card makes the exit code non-zero, so the code is not checked.
-fn query(selection: &[&str]) -> String {
-    let query_first = |count: usize| {
-        let (code, text) =
-            run(&[&[&format!("--query-gpu={}", COLUMNS[..count].join(",")), CSV_FORMAT], selection].concat());
+fn query_gpus(selection: &[&str]) -> String {
+    let query_first_columns = |count: usize| {
+        let (code, text) = run_nvidia_smi(
+            &[&[&format!("--query-gpu={}", COLUMNS[..count].join(",")), CSV_FORMAT], selection].concat(),
+        );
         (code != Some(EXIT_INVALID_ARGUMENT)).then_some(text)
     };
-    (COLUMNS.len() - OPTIONAL_COLUMNS..=COLUMNS.len()).rev().find_map(query_first).unwrap_or_default()
+    (COLUMNS.len() - OPTIONAL_COLUMN_COUNT..=COLUMNS.len()).rev().find_map(query_first_columns).unwrap_or_default()
 }
 
 /// The UUIDs of the cards that have run out of spare memory rows.
-fn remapping_failures() -> Vec<String> {
-    let (_, text) = run(&["--query-remapped-rows=gpu_uuid,remapped_rows.failure", CSV_FORMAT]);
+fn uuids_with_remap_failure() -> Vec<String> {
+    let (_, text) = run_nvidia_smi(&["--query-remapped-rows=gpu_uuid,remapped_rows.failure", CSV_FORMAT]);
     let rows = text.lines().filter_map(|line| line.split_once(','));
     rows.filter(|(_, failure)| matches!(failure.trim(), "1" | "Yes")).map(|(uuid, _)| uuid.trim().to_owned()).collect()
 }
 
 /// The exit code and standard output of `nvidia-smi`.
-fn run(args: &[&str]) -> (Option<i32>, String) {
+fn run_nvidia_smi(args: &[&str]) -> (Option<i32>, String) {
     let program = if Path::new(WSL_PROGRAM).exists() { WSL_PROGRAM } else { "nvidia-smi" };
     let output = Command::new(program).args(args).stdin(Stdio::null()).stderr(Stdio::null()).output();
     output
@@ -100,7 +101,7 @@ pub(super) struct ComputeProcesses(Vec<(String, u32)>);
 
 impl ComputeProcesses {
     pub fn read() -> Option<Self> {
-        let (code, text) = run(&["--query-compute-apps=gpu_uuid,pid", CSV_FORMAT]);
+        let (code, text) = run_nvidia_smi(&["--query-compute-apps=gpu_uuid,pid", CSV_FORMAT]);
         let rows = text.lines().filter_map(|line| line.split_once(','));
         // A process whose id is hidden still occupies the card.
         let rows: Vec<_> = rows.map(|(uuid, pid)| (uuid.trim().to_owned(), pid.trim().parse().unwrap_or(0))).collect();
@@ -108,11 +109,14 @@ impl ComputeProcesses {
     }
 
     /// The compute processes of one card and, if there are any, its other processes.
-    pub fn on_card(&self, uuid: &str) -> Vec<Process> {
+    pub fn processes_on_card(&self, uuid: &str) -> Vec<Process> {
         let pids: Vec<u32> = self.0.iter().filter(|(card, _)| card == uuid).map(|(_, pid)| *pid).collect();
         // Only this report has the types of processes.
-        let mut list =
-            if pids.is_empty() { Vec::new() } else { parse_processes(&run(&["-q", "-d", "PIDS", "-i", uuid]).1) };
+        let mut list = if pids.is_empty() {
+            Vec::new()
+        } else {
+            parse_processes(&run_nvidia_smi(&["-q", "-d", "PIDS", "-i", uuid]).1)
+        };
         for pid in pids {
             if list.iter().all(|process| process.pid != pid) {
                 list.push(Process { pid, is_compute: true, ..Process::default() });
@@ -150,7 +154,7 @@ fn parse_row(
     machine: &LocalMachine,
     line: &str,
     processes: Option<&ComputeProcesses>,
-    rule: FreeGpuThresholds,
+    thresholds: FreeGpuThresholds,
 ) -> Option<Gpu> {
     let columns: Vec<&str> = line.split(',').map(str::trim).collect();
     let (&[uuid, name, total, used, utilization, mode], optional) = columns.split_first_chunk()?;
@@ -165,7 +169,7 @@ fn parse_row(
         ..Gpu::default()
     };
     nvidia::set_memory(&mut gpu, parse_mib(total), parse_mib(used), parse_mib(free));
-    if RESET_ACTIONS.iter().any(|action| recovery.contains(action))
+    if RESET_REQUIRED_ACTIONS.iter().any(|action| recovery.contains(action))
         || [name, total, used, utilization].iter().any(|value| FAILED_CARD_VALUES.contains(value))
     {
         return Some(gpu.into_unusable(GpuUnusableReason::Failed));
@@ -178,20 +182,21 @@ fn parse_row(
         nvidia::use_system_memory(machine, &mut gpu);
     }
     let is_exclusive = mode.starts_with("Exclusive");
-    let list = processes.map(|processes| processes.on_card(uuid));
+    let list = processes.map(|processes| processes.processes_on_card(uuid));
     let graphics = match list.as_deref().map(processes::graphics) {
         Some(held @ GraphicsUsage::Holding(_)) => held,
         _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unlisted,
         _ => GraphicsUsage::Desktop,
     };
-    let compute = list.map(|list| processes::jobs(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
+    let compute =
+        list.map(|list| processes::job_pids(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
     let activity = GpuActivity { compute_pids: compute, graphics, used_bytes: parse_mib(used), is_exclusive };
-    let gpu = rule.fill_users_and_free_state(machine, gpu, &activity);
+    let gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
 }
 
 fn has_mig_instances(uuid: &str) -> bool {
-    let (_, listing) = run(&["-L"]);
+    let (_, listing) = run_nvidia_smi(&["-L"]);
     listing
         .lines()
         .skip_while(|line| !line.contains(uuid))

@@ -93,14 +93,14 @@ fn check_frame(
 /// Every policy must rank or exclude every host, whatever its metrics.
 fn check_ranking(hosts: &[HostView]) {
     let policies = [
-        Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA },
-        Policy::Cpu { delta: 0.0 },
-        Policy::Memory { delta_bytes: Policy::DEFAULT_MEM_DELTA_BYTES },
+        Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE },
+        Policy::Cpu { tie_tolerance: 0.0 },
+        Policy::Memory { tie_tolerance_bytes: Policy::DEFAULT_MEM_TIE_TOLERANCE_BYTES },
         Policy::Random,
         Policy::Classic { key: ClassicPolicySortKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB },
     ];
     for policy in policies {
-        let ranking = rank(hosts, &SelectionCriteria::any_host(policy), 1);
+        let ranking = rank(hosts, &SelectionCriteria::allowing_any_host(policy), 1);
         assert_eq!(ranking.eligible.len() + ranking.excluded.len(), hosts.len());
         let explained = explain::ranking(&ranking, &policy, 1, HostNamingMode::Names, ColourStyle::Plain);
         explained.lines().for_each(check_one_line);

@@ -86,7 +86,7 @@ impl FuzzedHost {
     fn with_known_peers() -> Self {
         let settings = Settings {
             interval: Duration::from_secs(20),
-            collector: false,
+            is_monitor_only: false,
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: None,
@@ -133,7 +133,7 @@ impl FuzzedHost {
             11 => self.step(NodeInput::PortUnreachable { address: lab::endpoint(host).socket() }),
             12 => self
                 .step(NodeInput::WelcomeReceived { address: lab::unknown_peer_address(), session: lab::session(host) }),
-            13 => self.step(NodeInput::ClockJumped { wall_seconds: u64::from(script.read_u16()) }),
+            13 => self.step(NodeInput::ClockJumped { unix_seconds: u64::from(script.read_u16()) }),
             14 => self.step(NodeInput::SessionExhausted),
             _ => {
                 self.step(NodeInput::Seeds(vec![lab::endpoint(host).socket(), lab::unknown_peer_address()]));
@@ -204,7 +204,7 @@ impl FuzzedHost {
 
     /// Checks that the host still reports its own load, has forgotten no peer, and keeps its table bounded.
     fn check_invariants(&self) {
-        let hosts = self.node.rows(self.now, &[]);
+        let hosts = self.node.host_table_rows(self.now, &[]);
         assert!(hosts.len() <= HOSTS_MAX, "{} hosts", hosts.len());
         let local_row = hosts.iter().find(|row| row.card.id == self.node.id());
         assert_eq!(local_row.map(|row| row.state), Some(HostState::Fresh), "the local entry");

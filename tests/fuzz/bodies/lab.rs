@@ -38,7 +38,7 @@ pub fn identity(host: u8) -> Identity {
         name: format!("node{host}.lab.test").parse().expect("a host name"),
         endpoint: endpoint(host),
         extra_addresses: Vec::new(),
-        metadata_facts: HostFacts { cores: None, memory_total_mib: None, uptime_seconds: None, ..facts() }
+        encoded_metadata: HostFacts { cores: None, memory_total_mib: None, uptime_seconds: None, ..facts() }
             .encode_metadata(),
         key_ids: vec![7],
     }

@@ -64,7 +64,7 @@ pub fn sender(host: u8) -> Session {
 pub fn sealed(bytes: &[u8]) -> bool {
     let (mut session, _) = receiver();
     let source = lab::endpoint(1).socket();
-    match session.open(lab::START_TIME, source, bytes) {
+    match session.decrypt_incoming(lab::START_TIME, source, bytes) {
         Ok(DecryptedDatagram::Hello { reply }) => {
             assert!(reply.len() <= bytes.len(), "{} bytes in the reply", reply.len())
         }
@@ -80,14 +80,18 @@ pub fn sealed(bytes: &[u8]) -> bool {
             return false;
         }
     }
-    session.open(lab::START_TIME, source, bytes).expect_err("a replay must be rejected");
+    session.decrypt_incoming(lab::START_TIME, source, bytes).expect_err("a replay must be rejected");
     let (mut fresh_receiver, _) = receiver();
     for position in 0..CORRUPTED_POSITIONS {
         let mut damaged = bytes.to_vec();
         damaged[position * bytes.len() / CORRUPTED_POSITIONS] ^= 1 << (position % 8);
-        fresh_receiver.open(lab::START_TIME, source, &damaged).expect_err("a corrupted datagram must be rejected");
+        fresh_receiver
+            .decrypt_incoming(lab::START_TIME, source, &damaged)
+            .expect_err("a corrupted datagram must be rejected");
     }
-    fresh_receiver.open(lab::START_TIME, source, bytes).expect("rejected datagrams must not change the state");
+    fresh_receiver
+        .decrypt_incoming(lab::START_TIME, source, bytes)
+        .expect("rejected datagrams must not change the state");
     true
 }
 
@@ -226,7 +230,7 @@ impl Exchange {
         let (source, receiver_address) = (lab::endpoint(host).socket(), lab::endpoint(lab::LOCAL_HOST).socket());
         for hello in self.receiver.hello(self.now, source).datagrams {
             if let Ok(DecryptedDatagram::Hello { reply }) =
-                self.peers[usize::from(host - 1)].open(self.now, receiver_address, &hello)
+                self.peers[usize::from(host - 1)].decrypt_incoming(self.now, receiver_address, &hello)
             {
                 assert!(reply.len() <= hello.len());
                 let payload = Payload::Welcome(self.receiver_session());
@@ -301,7 +305,7 @@ impl Exchange {
         if source == lab::endpoint(UNKNOWN_PEER).socket() {
             self.bytes_in += bytes.len();
         }
-        let opened = self.receiver.open(self.now, source, bytes);
+        let opened = self.receiver.decrypt_incoming(self.now, source, bytes);
         self.reject_count += u64::from(opened.is_err());
         let counted: u64 = self.receiver.reject_counts().iter().map(|reject| reject.count).sum();
         assert_eq!(counted, self.reject_count);

@@ -264,7 +264,7 @@ fn sealed_datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let hello = sender(2).hello(lab::START_TIME, endpoint(lab::LOCAL_HOST).socket()).datagrams;
     let welcome = {
         let (_, hellos) = receiver();
-        match sender(1).open(lab::START_TIME, endpoint(lab::LOCAL_HOST).socket(), &hellos[0]) {
+        match sender(1).decrypt_incoming(lab::START_TIME, endpoint(lab::LOCAL_HOST).socket(), &hellos[0]) {
             Ok(DecryptedDatagram::Hello { reply }) => reply,
             other => panic!("no welcome: {other:?}"),
         }

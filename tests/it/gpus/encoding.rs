@@ -18,7 +18,7 @@ fn timestamp(seconds: i64) -> Timestamp {
 
 fn with_reservation(mut facts: HostFacts, gpus: u32) -> HostFacts {
     let reservation = GpuReservation { gpus, user: Some("bob".to_owned()), since: timestamp(1) };
-    GpuPublisher::default().publish(timestamp(10), &mut facts, &[reservation], 2);
+    GpuPublisher::default().add_reservations_to_facts(timestamp(10), &mut facts, &[reservation], 2);
     facts
 }
 
@@ -74,7 +74,7 @@ fn identical_gpus_encode_as_compactly_as_one() {
 fn reserved_and_failed_gpus_are_not_free() {
     let a40 = || idle_gpu("A40", 46_068);
     let sensed = gpu_facts(vec![a40().into_unusable(GpuUnusableReason::Failed), a40(), a40()]);
-    assert_eq!(Gpus::slot_masks(&sensed), (0b111, 0b110));
+    assert_eq!(Gpus::all_and_free_gpu_masks(&sensed), (0b111, 0b110));
     let published = with_reservation(sensed.clone(), 0b010);
     assert!(published.to_sample(&sensed).is_urgent && sensed.to_sample(&published).is_urgent);
     let host = peer_view("node1", &published);
@@ -93,7 +93,7 @@ fn gpu_becoming_busy_triggers_urgent_report() {
 }
 
 #[test]
-fn mixed_mig_profiles_keep_names_and_markers() {
+fn mixed_mig_profiles_survive_encoding() {
     for cards in 1..=4 {
         let (list, host) = (mixed_mig(cards), host_with_gpus(mixed_mig(cards)));
         let identity = |gpu: &Gpu| (gpu.model.clone(), gpu.memory_total_bytes, gpu.driver_index, gpu.mig);
@@ -134,8 +134,8 @@ fn state_duration_resets_on_state_change() {
     let mut publisher = GpuPublisher::default();
     let mut state_seconds = |now, reservations: &[GpuReservation]| {
         let mut facts = gpu_facts(vec![idle_gpu("T4", 15_360)]);
-        publisher.publish(timestamp(now), &mut facts, reservations, 0);
-        Gpus::from_host_with_all_slots(&peer_view("node1", &facts)).unwrap().list[0].state_seconds.unwrap()
+        publisher.add_reservations_to_facts(timestamp(now), &mut facts, reservations, 0);
+        Gpus::from_host_including_unusable(&peer_view("node1", &facts)).unwrap().list[0].state_seconds.unwrap()
     };
     let job = [GpuReservation { gpus: 1, user: None, since: timestamp(95) }];
     let durations = [
@@ -153,7 +153,7 @@ fn privacy_settings_hide_users() {
     let visible_users = |presence, names| {
         let mut facts = gpu_facts(vec![busy_gpu("T4", 15_360, "ada")]);
         Gpus::apply_privacy(&mut facts, presence, names);
-        let gpu = Gpus::from_host_with_all_slots(&peer_view("node1", &facts)).unwrap().list.remove(0);
+        let gpu = Gpus::from_host_including_unusable(&peer_view("node1", &facts)).unwrap().list.remove(0);
         (gpu.users, gpu.user_names.len())
     };
     assert_eq!(
@@ -174,17 +174,22 @@ fn sixteen_busy_gpus_fit_in_one_report() {
         let mut facts = gpu_facts((0..16).map(gpu).collect());
         facts.report_facts.put(1_000, &vec![0; other_facts]);
         let job = |n: i64| GpuReservation { gpus: 1 << (2 * n), user: None, since: timestamp(n) };
-        GpuPublisher::default().publish(timestamp(100), &mut facts, &(0..8).map(job).collect::<Vec<_>>(), 300);
+        GpuPublisher::default().add_reservations_to_facts(
+            timestamp(100),
+            &mut facts,
+            &(0..8).map(job).collect::<Vec<_>>(),
+            300,
+        );
         let local_view = peer_view("node1", &facts);
         assert_eq!(
-            (Gpus::from_host(&local_view).unwrap().summary().as_str(), Gpus::queue_len(&local_view)),
+            (Gpus::from_host(&local_view).unwrap().summary().as_str(), Gpus::queued_request_count(&local_view)),
             ("0/16 free, 8 reserved", Some(255))
         );
         assert!(facts.encode_report().0.len() <= 208, "{other_facts}");
         let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
         fleet.set_facts(0, facts).run_rounds(5);
         assert_eq!(
-            Gpus::from_host(&fleet.view(1, fleet.id(0)).unwrap()).unwrap().free_count(),
+            Gpus::from_host(&fleet.host_as_seen_by(1, fleet.id(0)).unwrap()).unwrap().free_count(),
             Some(0),
             "{other_facts}"
         );

@@ -67,13 +67,13 @@ fn rendering_job_on_headless_gpu_is_busy() {
 }
 
 #[test]
-fn desktop_context_closes_exclusive_gpu() {
+fn desktop_process_makes_exclusive_mode_gpu_unavailable() {
     let gpus = Workstation::with_nvidia("gpu T4 16384 30 0 0 3\nprocess C+G 7 30 kwin_wayland\n").read_gpus();
     assert!(gpus.list[0].closed);
 }
 
 #[test]
-fn mps_server_is_judged_by_its_clients() {
+fn gpu_with_mps_server_is_busy_only_if_it_has_clients() {
     for (processes, expected) in [
         (&[MPS_SERVER][..], Free),
         (&[MPS_SERVER, ("M", 200, "solver")], Busy),
@@ -87,7 +87,7 @@ fn mps_server_is_judged_by_its_clients() {
 }
 
 #[test]
-fn peers_learn_that_mps_runs() {
+fn running_nvidia_mps_service_is_reported_to_peers() {
     let machine = Workstation::with_nvidia(&"gpu T4 16384 0 0 0 0\n".repeat(2));
     let has_mps = || Gpus::from_host(&host_with_gpus(machine.read_gpus().list)).unwrap().list[1].mps;
     assert!(!has_mps());
@@ -96,7 +96,7 @@ fn peers_learn_that_mps_runs() {
 }
 
 #[test]
-fn driver_memory_is_neither_free_nor_used() {
+fn driver_reserved_memory_counts_as_neither_free_nor_used() {
     for gpus in read_both_ways(0, &[("C", 1_000, "solver")]) {
         assert_eq!(gpus.list[0].memory_free_bytes, Some(47_552 << 20));
         let used_mib = rows(&host_with_gpus(gpus.list))[0].memory_used_bytes.unwrap() >> 20;
@@ -121,7 +121,7 @@ fn nvml_stays_initialised_unless_a_card_failed() {
 }
 
 #[test]
-fn cards_that_need_repair_have_failed() {
+fn gpus_needing_reset_or_repair_are_reported_as_failed() {
     // Field 230 is the recovery action, 145 a remapping failure and 144 a pending remapping.
     let script =
         ["230 1", "230 2", "230 4", "145 1", "144 1"].map(|field| format!("gpu A100 40960 0 0 0 0\nfield {field}\n"));
@@ -149,7 +149,7 @@ fn smi_omits_columns_that_the_driver_rejects() {
 }
 
 #[test]
-fn shared_mig_memory_is_promised_once() {
+fn shared_mig_memory_is_divided_between_instances() {
     let machine = Workstation::with_nvidia(
         "gpu H100 81000 0 0 0 0\nmig H100_MIG_1c.3g.40gb 40000 20 0 0 0\nmig H100_MIG_2c.3g.40gb 40000 20 0 0 0\n\
          mig H100_MIG_2g.20gb 20000 20 0 0 0\n",
@@ -168,7 +168,7 @@ fn wsl_gpu_is_found_without_kernel_module() {
 }
 
 #[test]
-fn old_radeon_is_recognised_by_its_fan() {
+fn old_radeon_with_a_fan_counts_as_discrete_gpu() {
     let machine = Workstation::new();
     machine.add_amd_card(0, 2_048, &[("mem_info_vram_vendor", "unknown"), ("hwmon/hwmon2/pwm1", "90")]);
     assert_eq!(machine.read_gpus().list[0].memory_total_bytes, Some(2 << 30));

@@ -17,7 +17,7 @@ fn lab() -> FakeDaemon {
         a100(),
     ]);
     let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
-    GpuPublisher::default().publish(Timestamp::from_micros(124_000_000), &mut server, &[job], 3);
+    GpuPublisher::default().add_reservations_to_facts(Timestamp::from_micros(124_000_000), &mut server, &[job], 3);
     let desktop = gpu_facts(vec![idle_gpu("T4", 15_360)]);
     FakeDaemon::with_hosts(vec![
         peer_view("node10", &desktop),

@@ -57,5 +57,5 @@ fn host_with_gpus(list: Vec<Gpu>) -> HostView {
 /// The mask of the slots of `host` that match `request`, or 0 if there are too few.
 fn matching_slots(host: &HostView, request: &str) -> u32 {
     let request: peermon::facts::GpuRequest = request.parse().unwrap();
-    if request.is_satisfiable_on(host) == Some(true) { request.slot_mask(host) } else { 0 }
+    if request.is_satisfiable_on(host) == Some(true) { request.matching_gpu_mask(host) } else { 0 }
 }

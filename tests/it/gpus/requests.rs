@@ -75,7 +75,7 @@ fn one_request_never_gets_gpus_of_different_vendors() {
     let mixed_vendors = host_with_gpus(vec![idle_gpu("T4", 15_360), radeon.clone()]);
     assert_eq!(["1", "2", "20G"].map(|request| matching_slots(&mixed_vendors, request)), [0b01, 0, 0b10]);
     let waiting = "1".parse::<GpuRequest>().unwrap().including_busy();
-    assert_eq!(waiting.slot_mask(&host_with_gpus(vec![busy_gpu("T4", 15_360, "ada"), radeon])), 0b10);
+    assert_eq!(waiting.matching_gpu_mask(&host_with_gpus(vec![busy_gpu("T4", 15_360, "ada"), radeon])), 0b10);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn waiting_request_ignores_failed_gpus() {
     let one_working =
         host_with_gpus(vec![t4().into_unusable(GpuUnusableReason::Failed), busy_gpu("T4", 15_360, "ada")]);
     assert_eq!(
-        (request("1").is_satisfiable_on(&one_working), request("16G").including_busy().slot_mask(&one_working)),
+        (request("1").is_satisfiable_on(&one_working), request("16G").including_busy().matching_gpu_mask(&one_working)),
         (Some(false), 0b10)
     );
     assert_eq!(request("2").including_busy().is_satisfiable_on(&one_working), Some(false));
@@ -94,7 +94,7 @@ fn waiting_request_ignores_failed_gpus() {
 }
 
 #[test]
-fn refusal_says_that_gpus_must_share_a_host() {
+fn multi_gpu_error_explains_gpus_must_be_on_one_host() {
     let single_gpu_host = host_with_gpus(vec![idle_gpu("RTX 4090", 24_564)]);
     let filter: peermon::scheduler::placement::Filter = "gpu(2x24G)".parse().unwrap();
     assert!(filter.mismatch_summaries(&[&single_gpu_host, &single_gpu_host])[0].contains("on one host"));

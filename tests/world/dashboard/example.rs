@@ -63,7 +63,12 @@ fn host(number: u32) -> HostView {
         let list = (0..count).map(|index| gpu(model, gib, (index < 7 - 2 * seat).then_some(user.as_str()))).collect();
         Gpus { trouble: None, list }.add_to_facts(&mut facts);
         let job = GpuReservation { gpus: 1, user: Some(user), since: time_ago(5_400) };
-        GpuPublisher::default().publish(time_ago(0), &mut facts, &[job], if number == 1 { 2 } else { 0 });
+        GpuPublisher::default().add_reservations_to_facts(
+            time_ago(0),
+            &mut facts,
+            &[job],
+            if number == 1 { 2 } else { 0 },
+        );
     }
     if number % 70 == 7 {
         let (by, reason) = ("root".to_owned(), "Replacing a fan".to_owned());
@@ -104,7 +109,7 @@ pub fn lab(size: u32) -> FakeDaemon {
     for seconds_ago in
         (0..=DAY_SECONDS).rev().step_by(5).filter(|seconds_ago| *seconds_ago <= 600 || seconds_ago % 100 == 0)
     {
-        history.record(
+        history.record_host_samples(
             time_ago(seconds_ago),
             table_at(if seconds_ago <= 600 { &hosts[..] } else { &hosts[..12] }, seconds_ago).into_iter(),
         );
@@ -126,7 +131,7 @@ pub fn lab_with_markup() -> FakeDaemon {
     add_custom_error("<i>error", &mut facts);
     let host = with_facts(HostView { not_offered: true, software: "<i>version".into(), ..rows::host("node1") }, facts);
     let mut history = History::new(time_ago(100), 24, true);
-    history.record(time_ago(50), [rows::host("node1")].into_iter());
-    history.record(time_ago(0), [host.clone()].into_iter());
+    history.record_host_samples(time_ago(50), [rows::host("node1")].into_iter());
+    history.record_host_samples(time_ago(0), [host.clone()].into_iter());
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![host]), history, time_ago(0)))))
 }

@@ -55,7 +55,7 @@ impl LoadWalk {
     }
 }
 
-const POLICY: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
+const POLICY: Policy = Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
 
 /// The result of a simulated day.
 struct DayStats {
@@ -81,7 +81,7 @@ fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
     for run in 0..RUNS {
         walk.step();
         let hosts = walk.hosts();
-        let ranking = rank(&hosts, &SelectionCriteria::any_host(POLICY), run);
+        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(POLICY), run);
         let chosen = match &retention {
             Some(policy) => rules.choose(policy, &ranking.eligible, &published),
             None => rules.choose(&POLICY, &ranking.eligible, &BTreeSet::new()),
@@ -107,7 +107,7 @@ fn hysteresis_reduces_dns_updates_at_little_extra_cost() {
             );
         };
         print("no hysteresis", &baseline);
-        print("15 % of the cost alone", &simulate_day(seed, Some(Policy::Balanced { delta: 0.0 })));
+        print("15 % of the cost alone", &simulate_day(seed, Some(Policy::Balanced { tie_tolerance: 0.0 })));
         let with_hysteresis = simulate_day(seed, Some(POLICY));
         print("15 % above the tie margin", &with_hysteresis);
         assert!(

@@ -8,7 +8,7 @@ use crate::command::check_failure;
 use crate::skip;
 
 #[test]
-fn publishes_and_reports_unsigned_errors_promptly() {
+fn powerdns_updates_succeed_and_rejections_fail_quickly() {
     let Some(server) = Server::powerdns(("peermon-key", SECRET), &["lab.test", "closed.test"]) else {
         return skip::because("pdns_server is not installed");
     };

@@ -22,7 +22,7 @@ exits 137 'killed by signal 9 (SIGKILL) on node3' peermon run -- sh -c 'kill -KI
 }
 
 #[test]
-fn failed_job_kills_only_children_holding_its_output() {
+fn job_failure_kills_only_children_with_its_output_open() {
     run(r#"
 start_lab 1
 exits 3 'ending sleep' timeout 60 peermon run --gpu 1 -- \
@@ -57,7 +57,7 @@ peermon query --status -p 50 >/dev/null
 }
 
 #[test]
-fn ignored_interrupt_stays_ignored() {
+fn job_keeps_running_on_sigint_if_caller_ignores_it() {
     run(r#"
 start_lab 0
 (trap '' INT; exec peermon run -- sh -c 'touch started; until [ -e finish ]; do sleep 0.1; done') &

@@ -159,7 +159,7 @@ exits 7 'instead of the RemoteCommand' smarterSSH --gpu 1 --wait 20 -- 'exit 7'
 }
 
 #[test]
-fn job_on_another_gpu_is_warned() {
+fn job_using_gpu_outside_its_reservation_gets_warning() {
     run(r#"
 start_lab 2
 kfd=$LAB_DIR/3/sysfs/class/kfd/kfd

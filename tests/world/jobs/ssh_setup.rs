@@ -3,7 +3,7 @@
 use super::lab::run;
 
 #[test]
-fn keys_are_recorded_only_after_confirmation() {
+fn ssh_host_keys_are_saved_only_after_confirmation() {
     run(r#"
 start_lab 1 1
 # node4's name does not resolve, so it is reached by address with a HostKeyAlias.

@@ -269,7 +269,7 @@ stop
 }
 
 #[test]
-fn handles_usage_errors_and_blocked_output() {
+fn workers_report_usage_errors_and_survive_blocked_output() {
     run(r#"
 start_network 0 0
 exits 125 --num peermon workers -- worker

@@ -189,7 +189,7 @@ fn multihomed_host_advertises_address_on_seed_network() {
 }
 
 #[test]
-fn advertises_only_after_seed_resolves_or_peer_connects() {
+fn address_is_advertised_once_a_seed_or_peer_is_found() {
     in_lab(|| {
         let mut lab = Lab::new(3);
         for index in [1, 2] {
@@ -367,7 +367,7 @@ fn single_host_without_ipv4_joins_over_ipv6() {
 }
 
 #[test]
-fn keeps_address_when_both_families_work() {
+fn keeps_ipv4_address_when_ipv4_and_ipv6_both_work() {
     in_lab(|| {
         let mut lab = Lab::with_family(2, AddressFamily::V6);
         let mut seeds = String::new();

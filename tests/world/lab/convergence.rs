@@ -144,7 +144,7 @@ fn departed_host_is_excluded_within_two_seconds() {
 }
 
 #[test]
-fn collector_host_is_listed_but_never_gets_jobs() {
+fn monitor_only_host_is_listed_but_never_gets_jobs() {
     in_lab(|| {
         let mut lab = Lab::seeded(5, 2);
         lab[2].arguments.push("-c".to_owned());

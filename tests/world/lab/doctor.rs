@@ -737,7 +737,7 @@ fn start_other_users_daemon(lab: &Lab, arguments: &[&str]) -> std::process::Chil
 }
 
 #[test]
-fn doctor_tells_root_to_run_as_private_daemons_owner() {
+fn doctor_suggests_running_as_the_daemon_owner() {
     in_multi_user_lab(|| {
         let (mut lab, _sshd) = running_lab(|_| {});
         lab[0].kill();
@@ -778,8 +778,10 @@ fn troubleshooting_page_lists_every_check() {
     let page = fs::read_to_string(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("docs/troubleshooting.md")).unwrap();
     for check in DoctorCheck::ALL {
         assert!(
-            page.lines()
-                .any(|line| line.starts_with(&format!("| `{}` | ", peermon::cli::render::doctor::label(check.name())))),
+            page.lines().any(|line| line.starts_with(&format!(
+                "| `{}` | ",
+                peermon::cli::render::doctor::display_name_for_check(check.name())
+            ))),
             "{check:?}"
         );
     }

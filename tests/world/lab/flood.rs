@@ -116,7 +116,7 @@ impl UnknownPeer {
         while let Ok((length, source)) = self.socket.recv_from(&mut bytes) {
             self.received = [self.received[0] + 1, self.received[1] + length];
             if let Ok(DecryptedDatagram::Welcome { session: remote_session, .. }) =
-                self.session.open(Timestamp::ZERO, source, &bytes[..length])
+                self.session.decrypt_incoming(Timestamp::ZERO, source, &bytes[..length])
             {
                 session = Some(remote_session);
             }
@@ -187,7 +187,8 @@ fn memory_stays_bounded_under_forged_gossip_messages() {
         socket.set_read_timeout(Some(SECOND)).unwrap();
         let mut bytes = [0; 2_048];
         let (length, source) = socket.recv_from(&mut bytes).unwrap();
-        let Ok(DecryptedDatagram::Welcome { session, .. }) = forger.open(Timestamp::ZERO, source, &bytes[..length])
+        let Ok(DecryptedDatagram::Welcome { session, .. }) =
+            forger.decrypt_incoming(Timestamp::ZERO, source, &bytes[..length])
         else {
             panic!("the hello got no welcome")
         };
@@ -198,7 +199,9 @@ fn memory_stays_bounded_under_forged_gossip_messages() {
         for sent in 0..HANDOVERS {
             // Behave like a normal member: report the local host and reply to hellos.
             while let Ok((length, source)) = socket.recv_from(&mut bytes) {
-                if let Ok(DecryptedDatagram::Hello { reply }) = forger.open(Timestamp::ZERO, source, &bytes[..length]) {
+                if let Ok(DecryptedDatagram::Hello { reply }) =
+                    forger.decrypt_incoming(Timestamp::ZERO, source, &bytes[..length])
+                {
                     socket.send_to(&reply, source).unwrap();
                 }
             }

@@ -186,7 +186,7 @@ fn port_must_be_between_1_and_65534() {
 }
 
 #[test]
-fn interval_is_validated_and_non_positive_uses_default() {
+fn invalid_interval_is_rejected_but_zero_means_default() {
     in_lab(|| {
         for value in ["abc", "86400", "0.1", "300.5", "NaN", ""] {
             let message = format!("'{value}' is not an interval between 0.2 and 300 seconds");

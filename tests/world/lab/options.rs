@@ -107,13 +107,13 @@ pub fn send_hello(socket: &UdpSocket, target: &str) -> SocketAddr {
     }
     let mut bytes = [0; 2000];
     let (length, source) = retry_on_eintr(|| socket.recv_from(&mut bytes)).unwrap();
-    let opened = session.open(now, source, &bytes[..length]);
+    let opened = session.decrypt_incoming(now, source, &bytes[..length]);
     assert!(matches!(opened, Ok(DecryptedDatagram::Welcome { .. })), "{opened:?}");
     source
 }
 
 #[test]
-fn option_collector_marks_host_as_collector() {
+fn option_collector_marks_host_as_monitor_only() {
     in_lab(|| {
         for flag in ["-c", "--collector"] {
             check_option(&[flag], "[host]\ncollector = true\n", |lab| {
@@ -430,7 +430,7 @@ fn option_key_file_enables_encryption() {
 }
 
 #[test]
-fn option_network_separates_networks() {
+fn option_network_rejects_peers_with_another_network_name() {
     in_lab(|| {
         check_option(&["--network", "lab-7"], "[gossip]\nnetwork = \"lab-7\"\n", |lab| {
             lab[0].status().is_ok_and(|status| status.network == "lab-7")

@@ -37,7 +37,7 @@ fn run_as(uid: u32, host: &Host, executable: &Path, args: &str) -> Output {
 }
 
 #[test]
-fn fake_pending_jobs_have_capped_effect_on_other_users() {
+fn forged_pending_jobs_have_limited_effect_on_other_users() {
     const LOGINS: usize = 40;
     in_multi_user_lab(|| {
         let mut lab = Lab::seeded(4, 1);

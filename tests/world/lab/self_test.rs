@@ -56,7 +56,7 @@ fn partition_blocks_traffic_until_healed() {
 }
 
 #[test]
-fn test_network_drops_set_share_of_packets_and_counts() {
+fn simulated_packet_loss_and_traffic_counts_are_accurate() {
     in_lab_with_nft(|| {
         let lab = Lab::new(2);
         let sockets = bind_sockets(&lab);

@@ -125,7 +125,7 @@ fn quickstart_examples_work() {
     check_mentioned_commands(text);
     check_links(text, "docs");
     let Some(lab) = SshLab::new(4, Homes::Separate) else { return };
-    // `readme::quickstart_transcripts_match` checks the other kinds.
+    // `readme::quickstart_transcripts_match_actual_output` checks the other kinds.
     let examples: Vec<_> = code_blocks(text).into_iter().filter(|block| block.kind == "sh").collect();
     assert!(!examples.is_empty());
     for block in examples {

@@ -41,7 +41,7 @@ fn drain_and_doctor_find_the_private_network() {
 }
 
 #[test]
-fn saved_network_is_used_only_as_last_resort() {
+fn private_network_is_used_only_if_no_other_daemon_runs() {
     // The shared home directory holds the ssh key that `run` needs.
     let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
     lab.stdout_as("ada", "peermon net up node1 node2");
@@ -77,7 +77,7 @@ fn saved_network_is_used_only_as_last_resort() {
 }
 
 #[test]
-fn other_users_learn_whose_network_it_is() {
+fn error_for_other_users_names_private_network_owner() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     lab.stdout_as("ada", "peermon net up node1");
     for arguments in ["query -p 22728", "query --socket 127.0.0.1:22728", "doctor --socket 127.0.0.1:22728"] {

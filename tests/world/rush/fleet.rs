@@ -22,7 +22,7 @@ pub const PROPAGATION_DELAY: Duration = Duration::from_millis(250);
 /// The user who reports false placements, and is not among those who choose.
 const DISHONEST_USER: UserId = UserId(USERS);
 
-const BALANCED: Policy = Policy::Balanced { delta: Policy::DEFAULT_CPU_DELTA };
+const BALANCED: Policy = Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
 
 /// How a user's host is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub fn place_users(
         let tie_seed = seed << 32 | u64::from(user);
         // The most that one member can report, given the limits on placements in `facts`.
         let false_placements: BTreeMap<NodeId, f64> = if strategy == Strategy::WithDishonestPeer {
-            let best = rank(&hosts, &SelectionCriteria::any_host(BALANCED), tie_seed);
+            let best = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), tie_seed);
             best.best(PLACEMENT_TARGETS_MAX)
                 .iter()
                 .map(|host| (host.id, f64::from(PLACED_JOBS_MAX) / PLACEMENT_TARGETS_MAX as f64))
@@ -102,7 +102,7 @@ pub fn place_users(
                 host.pending_hundredths = match strategy {
                     Strategy::Greedy => users_per_host.get(&host.id).copied().unwrap_or(0) * 100,
                     Strategy::OneDaemon | Strategy::WithDishonestUser => {
-                        pending.pending_hundredths(now, UserId(user), host.id, host.cores, 0.0)
+                        pending.pending_load_hundredths(now, UserId(user), host.id, host.cores, 0.0)
                     }
                     Strategy::IsolatedDaemons | Strategy::Classic | Strategy::Uniform => 0,
                     Strategy::GossipingDaemons | Strategy::WithDishonestPeer => {
@@ -111,21 +111,27 @@ pub fn place_users(
                         });
                         let remote_jobs = visible.map(|(placed_at, _)| decay(1.0, now.since(*placed_at))).sum::<f64>();
                         let remote_jobs = remote_jobs + false_placements.get(&host.id).copied().unwrap_or(0.0);
-                        PendingJobs::default().pending_hundredths(now, UserId(user), host.id, host.cores, remote_jobs)
+                        PendingJobs::default().pending_load_hundredths(
+                            now,
+                            UserId(user),
+                            host.id,
+                            host.cores,
+                            remote_jobs,
+                        )
                     }
                 };
             }
         };
         update_pending(&mut hosts, &pending);
         if strategy == Strategy::WithDishonestUser {
-            let best = rank(&hosts, &SelectionCriteria::any_host(BALANCED), tie_seed).eligible[0].host;
+            let best = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), tie_seed).eligible[0].host;
             let false_placement = PlacedJobs { id: best.id, count: u32::MAX, cores: best.cores };
             let client = ClientProcess { user: DISHONEST_USER, process: user.into() };
             pending.record_placements(now, client, [false_placement]).expect("each report comes from a new process");
             update_pending(&mut hosts, &pending);
         }
         let policy = match strategy {
-            Strategy::Greedy => Policy::Balanced { delta: 0.0 },
+            Strategy::Greedy => Policy::Balanced { tie_tolerance: 0.0 },
             Strategy::OneDaemon
             | Strategy::WithDishonestUser
             | Strategy::IsolatedDaemons
@@ -136,7 +142,7 @@ pub fn place_users(
             }
             Strategy::Uniform => Policy::Random,
         };
-        let best = rank(&hosts, &SelectionCriteria::any_host(policy), tie_seed).eligible[0].host.clone();
+        let best = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), tie_seed).eligible[0].host.clone();
         let placed_count = users_per_host.entry(best.id).or_default();
         let actual = HostView { pending_hundredths: *placed_count * 100, ..best.clone() };
         cost += BALANCED.cost(&actual).total();

@@ -11,7 +11,7 @@ use crate::rows::host_with_load;
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
 
 #[test]
-fn one_daemon_places_users_almost_optimally() {
+fn single_daemon_assigns_users_to_hosts_almost_optimally() {
     for seed in SEEDS {
         let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::OneDaemon, seed));
         assert!(actual.mean_cost <= optimal.mean_cost * 1.15, "seed {seed}: {actual:?} vs {optimal:?}");
@@ -20,7 +20,7 @@ fn one_daemon_places_users_almost_optimally() {
 }
 
 #[test]
-fn fake_placements_by_user_add_at_most_10_percent_cost() {
+fn forged_placements_by_user_add_at_most_10_percent_cost() {
     let mut ratio_sum = 0.0;
     for seed in SEEDS {
         let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::WithDishonestUser, seed));
@@ -80,14 +80,14 @@ fn placement_with_gossip_is_within_20_percent_of_optimal() {
 }
 
 #[test]
-fn fake_placements_by_peer_add_at_most_10_percent_cost() {
+fn forged_placements_by_peer_add_at_most_10_percent_cost() {
     let mean = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
     let (honest, with_dishonest_peer) = (mean(Strategy::GossipingDaemons), mean(Strategy::WithDishonestPeer));
     assert!(with_dishonest_peer <= honest * 1.1, "{}", with_dishonest_peer / honest);
 }
 
 #[test]
-fn isolated_daemons_beat_classic_and_random_policies() {
+fn placement_without_gossip_beats_classic_and_random() {
     let cost = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
     let actual = cost(Strategy::IsolatedDaemons);
     assert!(actual * 2.0 < cost(Strategy::Classic) && actual * 2.0 < cost(Strategy::Uniform), "{actual}");

@@ -30,7 +30,7 @@ fn manual_block(kind: &str) -> String {
 }
 
 #[test]
-fn rules_and_gpu_hours_pass_promtool() {
+fn alert_rules_and_gpu_hours_query_pass_promtool() {
     if skip::unless_installed(&["/usr/bin/promtool"]) {
         return;
     }
@@ -47,8 +47,11 @@ fn rules_and_gpu_hours_pass_promtool() {
 fn daemon() -> FakeDaemon {
     let start = Timestamp::from_micros(0);
     let mut history = History::new(start, 24, false);
-    history.record(start, [host("expired")].into_iter());
-    history.record(start.after(STEP_DURATION), [HostView { state: HostState::Dead, ..host("expired") }].into_iter());
+    history.record_host_samples(start, [host("expired")].into_iter());
+    history.record_host_samples(
+        start.after(STEP_DURATION),
+        [HostView { state: HostState::Dead, ..host("expired") }].into_iter(),
+    );
     let state = (table(troubled_lab::hosts()), history, start.after(STEP_DURATION));
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new(state)))
 }

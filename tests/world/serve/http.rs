@@ -102,7 +102,7 @@ fn assets_are_served_and_small() {
 }
 
 #[test]
-fn service_discovery_and_haproxy_agent_survive_departures() {
+fn discovery_and_haproxy_agent_work_after_most_hosts_leave() {
     let mut hosts = vec![host_with_load("a", 1.0, 4, 8), HostView { not_offered: true, ..host("b") }];
     hosts.extend(["c", "d", "e"].map(|name| HostView { state: HostState::Left, ..host(name) }));
     let (daemon, agent_port) = (FakeDaemon::with_hosts(hosts), free_port());

@@ -59,9 +59,9 @@ fn poll_until_no_member_missing<E: Display>(
 /// The members that are not alive in `table`.
 fn missing_members(members: &[NamedHost], table: &HostTable) -> Vec<NamedHost> {
     let live_hosts = table.hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
-    let visible: BTreeSet<NamedHost> =
+    let visible_members: BTreeSet<NamedHost> =
         live_hosts.map(|host| NamedHost { name: host.name.to_string(), address: host.address.to_string() }).collect();
-    members.iter().filter(|member| !visible.contains(member)).cloned().collect()
+    members.iter().filter(|member| !visible_members.contains(member)).cloned().collect()
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failed_poll_keeps_previous_missing_members() {
+    fn failed_poll_keeps_last_list_of_missing_hosts() {
         let unreachable_hosts = vec![NamedHost { name: "node2".into(), address: "10.9.0.2".into() }];
         let mut responses = vec![Err("busy"), Ok(unreachable_hosts.clone()), Err("busy")].into_iter();
         let missing =

@@ -35,7 +35,8 @@ pub(crate) struct HostDirs {
 impl HostDirs {
     pub fn for_current_user() -> Result<Self, AgentError> {
         let data_dir = DataDir::for_current_user().map_err(|failure| AgentError::new("write", failure.message))?;
-        let runtime_dirs = RuntimeDirs::for_user(&Environment::of_process(), privileges::current_uid()).detached;
+        let runtime_dirs =
+            RuntimeDirs::for_user(&Environment::of_process(), privileges::current_uid()).detached_daemon_dirs;
         Ok(Self { data_dir, runtime_dirs })
     }
 
@@ -77,7 +78,7 @@ impl HostDirs {
     /// directories and run the deployed executable.
     fn recover_daemon_record(&self, client_port: Port) -> Option<DaemonRecord> {
         let status = self
-            .sockets(client_port)
+            .find_client_sockets(client_port)
             .find_map(|socket| fetch_status(&DaemonSelector::At(DaemonLocation::Socket(socket))).ok())?;
         let ports = Ports { gossip: status.port.try_into().ok()?, client: client_port };
         let daemon =
@@ -85,7 +86,7 @@ impl HostDirs {
         DaemonRecord::from_pid(status.pid, daemon).filter(|_| self.runs_deployed_executable(status.pid))
     }
 
-    fn sockets(&self, client_port: Port) -> impl Iterator<Item = PathBuf> {
+    fn find_client_sockets(&self, client_port: Port) -> impl Iterator<Item = PathBuf> {
         self.find_owned_runtime_files(format!("{client_port}.sock"))
     }
 
@@ -98,10 +99,11 @@ impl HostDirs {
 
     /// Stores the record next to the daemon's socket.
     pub fn save_daemon_record(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
-        let sibling_file = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.daemon_record_file());
-        let sibling_file =
-            sibling_file.ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
-        write_if_changed(&sibling_file.with_file_name(PID_AND_PORTS_FILE), &format!("{daemon}\n"))
+        let file_in_runtime_dir =
+            self.find_client_sockets(daemon.daemon.ports.client).next().or_else(|| self.daemon_record_file());
+        let file_in_runtime_dir = file_in_runtime_dir
+            .ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
+        write_if_changed(&file_in_runtime_dir.with_file_name(PID_AND_PORTS_FILE), &format!("{daemon}\n"))
     }
 
     /// Queries the status of the daemon on `client_port`.

@@ -17,7 +17,7 @@ use super::remote::REPLY_PREFIX;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use host_dirs::HostDirs;
-use record::{DaemonRecord, build_of_process};
+use record::{DaemonRecord, build_id_of_process};
 
 /// An error kind, from which the caller chooses a hint, and a message.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
     })?;
     // This is a separate line because the reply to `Look` has no room for it if no daemon runs.
     if matches!(request, AgentRequest::Look { .. })
-        && let Some(build) = build_of_process(process::id())
+        && let Some(build) = build_id_of_process(process::id())
     {
         console.print(&format!("\n{REPLY_PREFIX}build {build}\n"))?;
     }
@@ -59,7 +59,7 @@ fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentRe
         AgentRequest::Look { client_port } => {
             AgentReply::Daemon(host_dirs.running_daemon(client_port).map(|DaemonRecord { daemon, process, .. }| {
                 let status = host_dirs.query_status(daemon.ports.client).ok().map(Into::into);
-                DeployedDaemon { saying: status, build: build_of_process(process.pid), ..daemon }
+                DeployedDaemon { saying: status, build: build_id_of_process(process.pid), ..daemon }
             }))
         }
         AgentRequest::Start(spec) => AgentReply::Up(start::start(host_dirs, spec)?),

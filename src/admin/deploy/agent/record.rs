@@ -14,7 +14,7 @@ use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
 use crate::os::process::processes;
 
 /// The build of the executable that process `pid` runs, even if its file has been replaced.
-pub(super) fn build_of_process(pid: u32) -> Option<String> {
+pub(super) fn build_id_of_process(pid: u32) -> Option<String> {
     fs::read(format!("/proc/{pid}/exe")).ok().map(|executable| build_id(&executable))
 }
 

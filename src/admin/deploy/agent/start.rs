@@ -10,14 +10,14 @@ use nix::sys::signal::Signal;
 
 use super::AgentError;
 use super::host_dirs::{HostDirs, write_if_changed};
-use super::record::{DaemonRecord, build_of_process};
+use super::record::{DaemonRecord, build_id_of_process};
 use crate::admin::deploy::VERSION;
 use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
 use crate::os::logind::LogoutPolicy;
 use crate::os::process::privileges::current_uid;
 
 /// Time for a concurrent agent of the same user to record the daemon that it started.
-const CONCURRENT_START_DELAY: Duration = Duration::from_secs(1);
+const WAIT_FOR_CONCURRENT_START: Duration = Duration::from_secs(1);
 
 pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusSummary, AgentError> {
     write_if_changed(&host_dirs.data_dir.seed_file(), &desired.machines)?;
@@ -25,13 +25,13 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
     fs::set_permissions(host_dirs.data_dir.key_file(), Permissions::from_mode(0o600))
         .map_err(|error| AgentError::new("write", error))?;
     let port = desired.ports.client;
-    let build = build_of_process(process::id());
+    let build = build_id_of_process(process::id());
     let desired =
         DeployedDaemon { version: VERSION.to_owned(), ports: desired.ports, files: desired.files, saying: None, build };
     let matches_desired = |DaemonRecord { daemon, process, .. }: &DaemonRecord| {
         daemon.version == desired.version
             && daemon.ports == desired.ports
-            && build_of_process(process.pid) == desired.build
+            && build_id_of_process(process.pid) == desired.build
     };
     match host_dirs.running_daemon(Some(port)) {
         Some(record) if matches_desired(&record) => {
@@ -47,8 +47,8 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
                     host_dirs.remove_runtime_files(record.daemon.ports.client);
                 }
             }
-            if let Err(launch_error) = launch(host_dirs, &desired) {
-                thread::sleep(CONCURRENT_START_DELAY);
+            if let Err(launch_error) = launch_daemon(host_dirs, &desired) {
+                thread::sleep(WAIT_FOR_CONCURRENT_START);
                 host_dirs.running_daemon(Some(port)).filter(matches_desired).ok_or(launch_error)?;
             }
         }
@@ -58,7 +58,7 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
 
 /// Starts and records a daemon. One that cannot be queried or recorded is stopped, because it could not be managed
 /// later.
-fn launch(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentError> {
+fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentError> {
     let (port, client_port) = (desired.ports.gossip.to_string(), desired.ports.client.to_string());
     let output = command_surviving_logout(host_dirs)?
         .args(["daemon", "-u", "--detach", "-p", &port, "-l", &client_port])

@@ -37,8 +37,8 @@ pub(crate) fn fetch_join_ticket(
         }
         _ => Failure::new(Exit::Refused, format_args!("{inviter} rejected the code"), REJECTED_CODE_HINT),
     };
-    connection.send(&session.proof()).map_err(to_failure)?;
-    if !session.verify_proof(&connection.receive().map_err(to_failure)?) {
+    connection.send(&session.key_confirmation()).map_err(to_failure)?;
+    if !session.verify_key_confirmation(&connection.receive().map_err(to_failure)?) {
         let message = format!("{inviter} could not prove that it knows the code");
         return Err(Failure::new(Exit::Refused, message, REJECTED_CODE_HINT));
     }

@@ -40,7 +40,7 @@ impl Connection {
 
     /// Sends an encrypted message.
     pub fn send_encrypted(&mut self, session: &Paired, plaintext: &[u8]) -> io::Result<()> {
-        let ciphertext = session.seal(plaintext);
+        let ciphertext = session.encrypt_message(plaintext);
         let len = u16::try_from(ciphertext.len()).map_err(io::Error::other)?;
         self.send(&[&len.to_be_bytes()[..], &ciphertext].concat())
     }
@@ -53,7 +53,7 @@ impl Connection {
         }
         let mut ciphertext = vec![0; len];
         self.read_exact(&mut ciphertext)?;
-        session.open(&ciphertext).ok_or(io::ErrorKind::InvalidData.into())
+        session.decrypt_message(&ciphertext).ok_or(io::ErrorKind::InvalidData.into())
     }
 
     fn read_exact(&mut self, mut bytes: &mut [u8]) -> io::Result<()> {

@@ -62,7 +62,7 @@ impl Invitation<'_> {
         let attempts = &Mutex::new(JoinAttemptCounts::default());
         thread::scope(|scope| {
             let mut clients: Vec<ConnectedClient<'_>> = Vec::new();
-            while !self.is_finished(*lock(attempts)) {
+            while !self.is_finished(*lock_attempt_counts(attempts)) {
                 clients.retain(|client| !client.thread.is_finished());
                 if !has_pending_connection(listener) {
                     continue;
@@ -86,33 +86,35 @@ impl Invitation<'_> {
                 let _ = client.stream.shutdown(Shutdown::Both);
             }
         });
-        *lock(attempts)
+        *lock_attempt_counts(attempts)
     }
 
     fn is_finished(&self, attempts: JoinAttemptCounts) -> bool {
-        let is_closed = attempts.admitted_clients == self.max_uses
+        let is_invitation_closed = attempts.admitted_clients == self.max_uses
             || attempts.wrong_code_count == WRONG_JOIN_CODES_MAX
             || clock::now() >= self.expires_at;
-        is_closed && attempts.attempts_in_progress == 0
+        is_invitation_closed && attempts.attempts_in_progress == 0
     }
 
     fn handle_client(&self, stream: TcpStream, peer: IpAddr, attempts: &Mutex<JoinAttemptCounts>) -> io::Result<()> {
         let mut connection = Connection::new(stream);
         // Do no cryptographic work until the client has sent something.
-        let greeting = connection.receive()?;
+        let client_greeting = connection.receive()?;
         let (pairing, own_greeting) = Pairing::start(PairingRole::Inviter, &self.code, entropy::system_rng());
-        let session = match pairing.finish(&greeting) {
+        let session = match pairing.finish(&client_greeting) {
             Ok(session) => session,
             // Reply anyway, so that the client can detect the version mismatch.
             Err(PairingError::Greeting) => return connection.send(&own_greeting),
             Err(PairingError::Element) => return Ok(()),
         };
         connection.send(&own_greeting)?;
-        let proof = connection.receive()?;
-        if !self.admit(session.verify_proof(&proof), peer, attempts) {
+        let join_code_proof = connection.receive()?;
+        if !self.try_admit_client(session.verify_key_confirmation(&join_code_proof), peer, attempts) {
             return Ok(());
         }
-        let sent = connection.send(&session.proof()).and_then(|()| connection.send_encrypted(&session, &self.ticket));
+        let sent = connection
+            .send(&session.key_confirmation())
+            .and_then(|()| connection.send_encrypted(&session, &self.ticket));
         let name = sent.and_then(|()| connection.receive_encrypted(&session));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
         // The host has joined even if printing fails.
@@ -120,13 +122,13 @@ impl Invitation<'_> {
             Some(name) => format!("{name} ({peer}) has joined\n"),
             None => format!("{peer} was sent the key but did not confirm\n"),
         });
-        lock(attempts).attempts_in_progress -= 1;
+        lock_attempt_counts(attempts).attempts_in_progress -= 1;
         Ok(())
     }
 
     /// Decides whether the client gets the key. Deciding and counting under one lock limits concurrent guesses too.
-    fn admit(&self, is_code_valid: bool, peer: IpAddr, attempts: &Mutex<JoinAttemptCounts>) -> bool {
-        let mut attempts = lock(attempts);
+    fn try_admit_client(&self, is_code_valid: bool, peer: IpAddr, attempts: &Mutex<JoinAttemptCounts>) -> bool {
+        let mut attempts = lock_attempt_counts(attempts);
         if attempts.admitted_clients == self.max_uses
             || attempts.wrong_code_count == WRONG_JOIN_CODES_MAX
             || clock::now() >= self.expires_at
@@ -145,7 +147,7 @@ impl Invitation<'_> {
     }
 }
 
-fn lock(attempts: &Mutex<JoinAttemptCounts>) -> MutexGuard<'_, JoinAttemptCounts> {
+fn lock_attempt_counts(attempts: &Mutex<JoinAttemptCounts>) -> MutexGuard<'_, JoinAttemptCounts> {
     attempts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -181,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn oldest_connection_of_busiest_network_is_evicted() {
+    fn oldest_client_from_busiest_source_network_is_evicted() {
         for (addresses, expected) in [
             (&["10.0.0.1", "10.0.0.2", "10.0.0.3"][..], 0),
             (&["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.2"], 1),

@@ -29,34 +29,36 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_gpu_state_duration_seconds",
         help: "Time for which a GPU has been in its current state",
-        samples: |host| per_gpu(host, |gpu| Some(gpu.state_seconds? as f64)),
+        samples: |host| samples_per_gpu(host, |gpu| Some(gpu.state_seconds? as f64)),
     },
     Metric {
         name: "peermon_gpu_utilization_ratio",
         help: "Fraction of the time in which a GPU was working",
         samples: |host| {
-            per_gpu(host, |gpu| Some(f64::from(gpu.utilization_percent.or(gpu.asleep.then_some(0))?) / 100.0))
+            samples_per_gpu(host, |gpu| Some(f64::from(gpu.utilization_percent.or(gpu.asleep.then_some(0))?) / 100.0))
         },
     },
     Metric {
         name: "peermon_gpu_memory_total_bytes",
         help: "Total memory of a GPU",
-        samples: |host| per_gpu(host, |gpu| Some(gpu.memory_total_bytes? as f64)),
+        samples: |host| samples_per_gpu(host, |gpu| Some(gpu.memory_total_bytes? as f64)),
     },
     Metric {
         name: "peermon_gpu_memory_used_bytes",
         help: "Memory in use on a GPU",
-        samples: |host| per_gpu(host, |gpu| Some(gpu.memory_used_bytes? as f64)),
+        samples: |host| samples_per_gpu(host, |gpu| Some(gpu.memory_used_bytes? as f64)),
     },
     Metric {
         name: "peermon_gpu_memory_free_bytes",
         help: "Free memory of a GPU that has not failed",
-        samples: |host| per_gpu(host, |gpu| (gpu.state != GpuState::Failed).then_some(gpu.memory_free_bytes? as f64)),
+        samples: |host| {
+            samples_per_gpu(host, |gpu| (gpu.state != GpuState::Failed).then_some(gpu.memory_free_bytes? as f64))
+        },
     },
     Metric {
         name: "peermon_gpu_temperature_celsius",
         help: "Core temperature of a GPU",
-        samples: |host| per_gpu(host, |gpu| gpu.temperature_celsius.map(f64::from)),
+        samples: |host| samples_per_gpu(host, |gpu| gpu.temperature_celsius.map(f64::from)),
     },
     Metric {
         name: "peermon_gpu_user_share_ratio",
@@ -81,7 +83,7 @@ fn gpu_labels(gpu: &GpuRow, more: &[(&str, &str)]) -> String {
     labels(&[&[("gpu", index.as_str()), ("model", gpu.model.as_str())][..], more].concat())
 }
 
-fn per_gpu(host: &HostView, value: fn(&GpuRow) -> Option<f64>) -> Vec<Sample> {
+fn samples_per_gpu(host: &HostView, value: fn(&GpuRow) -> Option<f64>) -> Vec<Sample> {
     uniquely_numbered_rows(host).iter().filter_map(|gpu| Some((gpu_labels(gpu, &[]), value(gpu)?))).collect()
 }
 
@@ -91,6 +93,6 @@ fn state_samples(gpu: &GpuRow) -> Vec<Sample> {
 }
 
 fn user_samples(gpu: &GpuRow) -> Vec<Sample> {
-    let share = 1.0 / gpu.user_names.len() as f64;
-    gpu.user_names.iter().map(|user| (gpu_labels(gpu, &[("user", user)]), share)).collect()
+    let share_per_user = 1.0 / gpu.user_names.len() as f64;
+    gpu.user_names.iter().map(|user| (gpu_labels(gpu, &[("user", user)]), share_per_user)).collect()
 }

@@ -1,6 +1,6 @@
 //! The metrics of a host as a whole.
 
-use super::{HOST_STATES, Metric, Sample, info, labels};
+use super::{HOST_STATES, Metric, Sample, info_sample, labels};
 use crate::facts::{
     CustomValue, Gpus, HostFlags, Pressure, Problem, UserPresence, custom_error_of, custom_facts_of, disk_space_of,
     drain_of, physical_cores, recent_load,
@@ -41,7 +41,9 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_console",
         help: "1 if the console is in use",
-        samples: |host| UserPresence::from_host(host).map_or_else(Vec::new, |presence| flag(presence.console)),
+        samples: |host| {
+            UserPresence::from_host(host).map_or_else(Vec::new, |presence| boolean_sample(presence.console))
+        },
     },
     Metric {
         name: "peermon_gpus",
@@ -56,17 +58,17 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_drained",
         help: "1 if a user, a file or a health check has drained the host",
-        samples: |host| flag(drain_of(host).is_some()),
+        samples: |host| boolean_sample(drain_of(host).is_some()),
     },
     Metric {
         name: "peermon_alive",
         help: "1 if the host is reporting",
-        samples: |host| flag(host.state.is_available()),
+        samples: |host| boolean_sample(host.state.is_available()),
     },
     Metric {
         name: "peermon_offered",
         help: "1 if the host is eligible for new work",
-        samples: |host| flag(host.is_available()),
+        samples: |host| boolean_sample(host.is_available()),
     },
     Metric {
         name: "peermon_pending_jobs",
@@ -93,19 +95,19 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_host_info",
         help: "The address of the host and its peermon version",
-        samples: |host| vec![info(&[("address", &host.address.to_string()), ("version", &host.software)])],
+        samples: |host| vec![info_sample(&[("address", &host.address.to_string()), ("version", &host.software)])],
     },
     Metric {
         name: "peermon_label_info",
         help: "A label of the host",
         samples: |host| {
-            host.labels.iter().map(|label| info(&[("name", label.key()), ("value", label.value())])).collect()
+            host.labels.iter().map(|label| info_sample(&[("name", label.key()), ("value", label.value())])).collect()
         },
     },
     Metric {
         name: "peermon_collector",
         help: "1 if the host only monitors the others",
-        samples: |host| flag(host.collector),
+        samples: |host| boolean_sample(host.collector),
     },
     Metric {
         name: "peermon_physical_cores",
@@ -129,7 +131,7 @@ pub(super) const METRICS: &[Metric] = &[
         name: "peermon_check_failing",
         help: "1 for each health check that does not pass; the level is warning or failing",
         samples: |host| {
-            let sample = |check: &Problem| info(&[("check", &check.name), ("level", check.severity.as_str())]);
+            let sample = |check: &Problem| info_sample(&[("check", &check.name), ("level", check.severity.as_str())]);
             Problem::from_checks(host).iter().map(sample).collect()
         },
     },
@@ -151,7 +153,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_drain_info",
         help: "The reason why the host is drained",
-        samples: |host| drain_of(host).iter().map(|drain| info(&[("reason", &drain.reason)])).collect(),
+        samples: |host| drain_of(host).iter().map(|drain| info_sample(&[("reason", &drain.reason)])).collect(),
     },
     Metric {
         name: "peermon_drain_duration_seconds",
@@ -166,7 +168,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_user_info",
         help: "A logged-in user, if the host shares names",
-        samples: |host| UserPresence::names(host).iter().map(|name| info(&[("user", name)])).collect(),
+        samples: |host| UserPresence::names(host).iter().map(|name| info_sample(&[("user", name)])).collect(),
     },
     Metric {
         name: "peermon_fact",
@@ -184,7 +186,7 @@ pub(super) const METRICS: &[Metric] = &[
         help: "A text printed by a program in facts.d",
         samples: |host| {
             let sample = |(name, value): (String, Option<CustomValue>)| match value? {
-                CustomValue::Text(text) => Some(info(&[("name", &name), ("value", &text)])),
+                CustomValue::Text(text) => Some(info_sample(&[("name", &name), ("value", &text)])),
                 CustomValue::Number(_) => None,
             };
             custom_facts_of(host).into_iter().filter_map(sample).collect()
@@ -193,12 +195,12 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_facts_error",
         help: "1 if a program in facts.d has failed or printed an invalid line",
-        samples: |host| flag(custom_error_of(host).is_some()),
+        samples: |host| boolean_sample(custom_error_of(host).is_some()),
     },
     Metric {
         name: "peermon_gpu_waiting_requests",
         help: "Number of requests queued at the host; a request can be queued at several hosts",
-        samples: |host| single_sample(Gpus::queue_len(host)),
+        samples: |host| single_sample(Gpus::queued_request_count(host)),
     },
 ];
 
@@ -210,6 +212,6 @@ fn mib(mib: Option<u32>) -> Vec<Sample> {
     single_sample(mib.map(|mib| f64::from(mib) * 1_048_576.0))
 }
 
-fn flag(value: bool) -> Vec<Sample> {
+fn boolean_sample(value: bool) -> Vec<Sample> {
     single_sample(Some(value))
 }

@@ -23,7 +23,7 @@ struct Metric {
 const LIVENESS_METRICS: [&str; 4] = ["peermon_alive", "peermon_state", "peermon_offered", "peermon_report_age_seconds"];
 
 /// Metrics that reveal user presence.
-const PRESENCE_METRICS: [&str; 4] =
+const USER_PRESENCE_METRICS: [&str; 4] =
     ["peermon_users", "peermon_console", "peermon_user_info", "peermon_gpu_user_share_ratio"];
 
 const HOST_STATES: [HostState; 5] =
@@ -40,13 +40,13 @@ fn labels(pairs: &[(&str, &str)]) -> String {
 }
 
 /// A sample whose information is in its labels.
-fn info(pairs: &[(&str, &str)]) -> Sample {
+fn info_sample(pairs: &[(&str, &str)]) -> Sample {
     (labels(pairs), 1.0)
 }
 
 /// The names of all metrics.
 #[must_use]
-pub fn names() -> Vec<&'static str> {
+pub fn metric_names() -> Vec<&'static str> {
     all_metrics()
         .map(|metric| metric.name)
         .chain(["peermon_hosts", "peermon_isolated", "peermon_datagrams_total", "peermon_datagram_bytes_total"])
@@ -58,7 +58,7 @@ pub fn names() -> Vec<&'static str> {
 pub fn text(
     hosts: &[&HostView],
     with_instance_label: bool,
-    include_presence: bool,
+    include_user_presence: bool,
     all_hosts: &[HostView],
     daemon: Option<&DaemonStatus>,
     is_openmetrics: bool,
@@ -79,7 +79,7 @@ pub fn text(
     for host in hosts {
         *name_counts.entry(&host.name).or_insert(0) += 1;
     }
-    let is_shown = |metric: &&Metric| include_presence || !PRESENCE_METRICS.contains(&metric.name);
+    let is_shown = |metric: &&Metric| include_user_presence || !USER_PRESENCE_METRICS.contains(&metric.name);
     for metric in all_metrics().filter(is_shown) {
         let host_samples = |host: &&HostView| {
             let instance = match (with_instance_label, name_counts[&host.name]) {

@@ -19,30 +19,30 @@ use crate::cluster::gossip::state::groups;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// A routine report is batched for T divided by this.
-const BATCH_DELAYS_PER_INTERVAL: u32 = 4;
+const BATCH_DELAY_DIVISOR: u32 = 4;
 
 /// Batching delay for urgent records, so that simultaneous events share a datagram.
 const URGENT_BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// Rate limit for urgent bundles, which bounds the cost of an update storm.
-const URGENT_BUNDLE_BURST: u32 = 3;
-const URGENT_REFILL_INTERVAL: Duration = Duration::from_millis(500);
+const URGENT_BATCHES_PER_BURST: u32 = 3;
+const URGENT_BATCH_RATE_LIMIT_PERIOD: Duration = Duration::from_millis(500);
 
 /// Bundles of load reports alone have a lower rate, so that a cluster-wide job start leaves room for suspicions and
 /// refutations.
-const LOAD_BUNDLE_REFILL_INTERVAL: Duration = Duration::from_millis(750);
+const LOAD_REPORT_RATE_LIMIT_PERIOD: Duration = Duration::from_millis(750);
 
 /// Per-origin limit on relayed urgent bytes: a 32 KiB burst, then 2 kB/s. Sending a metadata record to the largest
 /// group takes 23 kB.
-const ORIGIN_BURST_TOKENS: u32 = 32;
-const ORIGIN_BYTES_PER_TOKEN: usize = 1_024;
-const ORIGIN_REFILL_INTERVAL: Duration = Duration::from_millis(512);
+const RATE_LIMIT_TOKENS_PER_SOURCE: u32 = 32;
+const BYTES_PER_RATE_LIMIT_TOKEN: usize = 1_024;
+const SOURCE_TOKEN_REFILL_INTERVAL: Duration = Duration::from_millis(512);
 
 /// Per-datagram overhead of IP, UDP and encryption.
 const DATAGRAM_OVERHEAD_BYTES: usize = 80;
 
 /// Maximum number of rate-limited origins. More occur only in a cold start or with fake hosts.
-const RATE_LIMITED_ORIGINS_MAX: usize = 4_096;
+const RATE_LIMITED_SOURCES_MAX: usize = 4_096;
 
 /// Capacity of the cache that deduplicates urgent records.
 const DEDUP_CACHE_ENTRIES_MAX: usize = 8_192;
@@ -117,15 +117,15 @@ pub(crate) struct BroadcastSender<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
     /// Hosts with a queued report, and the prefix length of the target group.
-    routine_queue: BTreeMap<NodeId, u8>,
+    routine_report_queue: BTreeMap<NodeId, u8>,
     routine_deadline: Option<Timestamp>,
     urgent_queue: BTreeMap<DedupKey, (RecordRef, u8)>,
     urgent_deadline: Option<Timestamp>,
     urgent_rate_limit: TokenBucket,
-    load_bundle_rate_limit: TokenBucket,
+    load_report_rate_limit: TokenBucket,
     /// The latest relayed version of each topic, and when it was queued.
     relayed_versions: BTreeMap<DedupKey, (Version, Timestamp)>,
-    origin_rate_limits: BTreeMap<NodeId, TokenBucket>,
+    rate_limits_by_source: BTreeMap<NodeId, TokenBucket>,
     /// Our pending retransmissions. They share one timer, so many crashes cost little more than one.
     retransmissions: Vec<Retransmission>,
     retransmit_deadline: Timestamp,
@@ -146,14 +146,14 @@ struct Retransmission {
 impl Relay {
     pub fn new(now: Timestamp) -> Self {
         Self {
-            routine_queue: BTreeMap::new(),
+            routine_report_queue: BTreeMap::new(),
             routine_deadline: None,
             urgent_queue: BTreeMap::new(),
             urgent_deadline: None,
-            urgent_rate_limit: TokenBucket::new(now, URGENT_BUNDLE_BURST, URGENT_REFILL_INTERVAL),
-            load_bundle_rate_limit: TokenBucket::new(now, URGENT_BUNDLE_BURST, LOAD_BUNDLE_REFILL_INTERVAL),
+            urgent_rate_limit: TokenBucket::new(now, URGENT_BATCHES_PER_BURST, URGENT_BATCH_RATE_LIMIT_PERIOD),
+            load_report_rate_limit: TokenBucket::new(now, URGENT_BATCHES_PER_BURST, LOAD_REPORT_RATE_LIMIT_PERIOD),
             relayed_versions: BTreeMap::new(),
-            origin_rate_limits: BTreeMap::new(),
+            rate_limits_by_source: BTreeMap::new(),
             retransmissions: Vec::new(),
             retransmit_deadline: now,
             used_relays: Vec::new(),
@@ -167,32 +167,34 @@ impl Relay {
         self.routine_deadline.into_iter().chain(self.urgent_deadline).chain(retransmit_at).min()
     }
 
-    fn enqueue_routine(&mut self, id: NodeId, prefix_bits: u8, deadline: Timestamp) {
-        let queued_prefix_bits = self.routine_queue.entry(id).or_insert(prefix_bits);
+    fn enqueue_routine_report(&mut self, id: NodeId, prefix_bits: u8, deadline: Timestamp) {
+        let queued_prefix_bits = self.routine_report_queue.entry(id).or_insert(prefix_bits);
         *queued_prefix_bits = (*queued_prefix_bits).min(prefix_bits);
         self.routine_deadline = Some(self.routine_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
     /// Charges `bytes` to the rate limit of `origin`. Returns whether they are allowed.
-    fn try_take_origin_tokens(&mut self, now: Timestamp, origin: NodeId, bytes: usize) -> bool {
-        if self.origin_rate_limits.len() >= RATE_LIMITED_ORIGINS_MAX && !self.origin_rate_limits.contains_key(&origin) {
-            self.origin_rate_limits.retain(|_, rate_limit| !rate_limit.is_full(now));
-            if self.origin_rate_limits.len() >= RATE_LIMITED_ORIGINS_MAX {
+    fn try_charge_source_rate_limit(&mut self, now: Timestamp, source_host: NodeId, bytes: usize) -> bool {
+        if self.rate_limits_by_source.len() >= RATE_LIMITED_SOURCES_MAX
+            && !self.rate_limits_by_source.contains_key(&source_host)
+        {
+            self.rate_limits_by_source.retain(|_, rate_limit| !rate_limit.is_full(now));
+            if self.rate_limits_by_source.len() >= RATE_LIMITED_SOURCES_MAX {
                 return false;
             }
         }
         let rate_limit = self
-            .origin_rate_limits
-            .entry(origin)
-            .or_insert_with(|| TokenBucket::new(now, ORIGIN_BURST_TOKENS, ORIGIN_REFILL_INTERVAL));
-        rate_limit.try_take_many(now, u32::try_from(bytes.div_ceil(ORIGIN_BYTES_PER_TOKEN)).unwrap_or(u32::MAX))
+            .rate_limits_by_source
+            .entry(source_host)
+            .or_insert_with(|| TokenBucket::new(now, RATE_LIMIT_TOKENS_PER_SOURCE, SOURCE_TOKEN_REFILL_INTERVAL));
+        rate_limit.try_take_many(now, u32::try_from(bytes.div_ceil(BYTES_PER_RATE_LIMIT_TOKEN)).unwrap_or(u32::MAX))
     }
 
     fn was_relayed(&self, record_ref: RecordRef) -> bool {
         self.relayed_versions.get(&record_ref.dedup_key()).is_some_and(|(version, _)| *version >= record_ref.version)
     }
 
-    fn enqueue_urgent(&mut self, now: Timestamp, record_ref: RecordRef, prefix_bits: u8) {
+    fn enqueue_urgent_record(&mut self, now: Timestamp, record_ref: RecordRef, prefix_bits: u8) {
         if self.was_relayed(record_ref) {
             return;
         }
@@ -223,16 +225,16 @@ impl Relay {
     }
 
     /// Sends the local report to one relay in each group.
-    pub fn send_report_to_relays(&mut self, cx: &GossipContext, fanout: &mut BroadcastSender) {
+    pub fn send_report_to_relays(&mut self, cx: &GossipContext, broadcast_sender: &mut BroadcastSender) {
         self.last_report_relays.clear();
-        fanout.send_to_relays(
+        broadcast_sender.send_to_relays(
             cx,
             Urgency::Routine,
             &cx.roster.latest_records(cx.now, cx.local_id),
             &mut self.last_report_relays,
         );
         if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
-            self.enqueue_routine(
+            self.enqueue_routine_report(
                 cx.local_id,
                 cx.live_set.prefix_bits,
                 cx.now.after(batch_delay(cx, cx.settings.interval)),
@@ -241,7 +243,12 @@ impl Relay {
     }
 
     /// Broadcasts an urgent record. Departures and suspicions are retransmitted.
-    pub fn send_urgent_to_relays(&mut self, cx: &GossipContext, record: &Record, fanout: &mut BroadcastSender) {
+    pub fn send_urgent_to_relays(
+        &mut self,
+        cx: &GossipContext,
+        record: &Record,
+        broadcast_sender: &mut BroadcastSender,
+    ) {
         let record_ref = RecordRef::from_record(record);
         let records = resolve_records(cx, record_ref);
         match record {
@@ -249,18 +256,18 @@ impl Relay {
                 if self.retransmissions.is_empty() {
                     self.used_relays.clear();
                 }
-                fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
+                broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
                 self.schedule_retransmission(cx.now, record_ref, TRANSMISSIONS_PER_RECORD - 1);
             }
             Record::Report(_) | Record::Card(_) | Record::Unknown(_) => {
                 let mut relays = Vec::new();
-                fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
+                broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
                 if let Record::Card(metadata) = record
                     && cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS
                 {
                     if self.announced_session.replace(metadata.session) != Some(metadata.session) {
                         // Two relays corroborate a new session, so receivers need not validate its address.
-                        fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
+                        broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
                     } else {
                         // Retransmit once: the change may be important, such as a drain.
                         if self.retransmissions.is_empty() {
@@ -273,37 +280,47 @@ impl Relay {
             }
         }
         if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
-            self.enqueue_urgent(cx.now, record_ref, cx.live_set.prefix_bits);
+            self.enqueue_urgent_record(cx.now, record_ref, cx.live_set.prefix_bits);
         }
     }
 
     /// Broadcasts a refutation and repeats it through other relays. It has 0.7 s to catch up with a suspicion that is
     /// sent six times.
-    pub fn broadcast_refutation(&mut self, cx: &GossipContext, record: &Record, fanout: &mut BroadcastSender) {
+    pub fn broadcast_refutation(
+        &mut self,
+        cx: &GossipContext,
+        record: &Record,
+        broadcast_sender: &mut BroadcastSender,
+    ) {
         let record_ref = RecordRef::from_record(record);
         if self.retransmissions.is_empty() {
             self.used_relays.clear();
         }
-        fanout.send_to_relays(cx, Urgency::Urgent, &resolve_records(cx, record_ref), &mut self.used_relays);
+        broadcast_sender.send_to_relays(cx, Urgency::Urgent, &resolve_records(cx, record_ref), &mut self.used_relays);
         if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
-            self.enqueue_urgent(cx.now, record_ref, cx.live_set.prefix_bits);
+            self.enqueue_urgent_record(cx.now, record_ref, cx.live_set.prefix_bits);
             self.schedule_retransmission(cx.now, record_ref, 1);
         }
     }
 
     /// Resends our report to another group member after an ICMP error from the relay.
-    pub fn retry_with_other_relay(&mut self, cx: &GossipContext, failed_relay: NodeId, fanout: &mut BroadcastSender) {
+    pub fn retry_with_other_relay(
+        &mut self,
+        cx: &GossipContext,
+        failed_relay: NodeId,
+        broadcast_sender: &mut BroadcastSender,
+    ) {
         let prefix_bits = cx.live_set.prefix_bits;
         let Some(index) = self.last_report_relays.iter().position(|id| *id == failed_relay) else { return };
         self.last_report_relays.swap_remove(index);
         if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return;
         }
-        let group = groups::members(&cx.live_set.live_ids, failed_relay, prefix_bits);
+        let group = groups::group_members(&cx.live_set.live_ids, failed_relay, prefix_bits);
         let others = group.iter().copied().filter(|id| *id != failed_relay && *id != cx.local_id);
-        if let Some(relay) = fanout.relay_selector.best_relay(cx, others) {
+        if let Some(relay) = broadcast_sender.relay_selector.best_relay(cx, others) {
             let records = cx.roster.latest_records(cx.now, cx.local_id);
-            fanout.send(
+            broadcast_sender.send(
                 cx,
                 Urgency::Routine,
                 relay,
@@ -313,10 +330,10 @@ impl Relay {
     }
 
     /// Queues the records that `origin` handed over.
-    pub fn enqueue(
+    pub fn enqueue_for_relaying(
         &mut self,
         cx: &GossipContext,
-        origin: Option<NodeId>,
+        source_host: Option<NodeId>,
         prefix_bits: u8,
         urgency: Urgency,
         record_refs: &[RecordRef],
@@ -333,24 +350,24 @@ impl Relay {
         } else {
             prefix_bits.max(local_prefix_bits.saturating_sub(1))
         };
-        let recipient_count = groups::members(&cx.live_set.live_ids, cx.local_id, prefix_bits).len();
+        let recipient_count = groups::group_members(&cx.live_set.live_ids, cx.local_id, prefix_bits).len();
         for record_ref in record_refs {
             match urgency {
                 Urgency::Urgent if self.was_relayed(*record_ref) => {}
                 Urgency::Urgent => {
                     let bytes: usize =
                         resolve_records(cx, *record_ref).iter().map(|record| record.value.wire_bytes()).sum();
-                    if self.try_take_origin_tokens(
+                    if self.try_charge_source_rate_limit(
                         cx.now,
-                        origin.unwrap_or(record_ref.id),
+                        source_host.unwrap_or(record_ref.id),
                         (DATAGRAM_OVERHEAD_BYTES + bytes) * recipient_count,
                     ) {
-                        self.enqueue_urgent(cx.now, *record_ref, prefix_bits);
+                        self.enqueue_urgent_record(cx.now, *record_ref, prefix_bits);
                     }
                 }
                 Urgency::Routine => {
-                    let interval = cx.expiry_of(record_ref.id).interval;
-                    self.enqueue_routine(record_ref.id, prefix_bits, cx.now.after(batch_delay(cx, interval)));
+                    let interval = cx.expiry_thresholds_of(record_ref.id).interval;
+                    self.enqueue_routine_report(record_ref.id, prefix_bits, cx.now.after(batch_delay(cx, interval)));
                 }
             }
         }
@@ -358,23 +375,29 @@ impl Relay {
 
     /// Sends due bundles and retransmissions. `is_validating` identifies hosts with a metadata record awaiting address
     /// validation.
-    pub fn tick(&mut self, cx: &GossipContext, is_validating: impl Fn(NodeId) -> bool, fanout: &mut BroadcastSender) {
+    pub fn tick(
+        &mut self,
+        cx: &GossipContext,
+        is_validating: impl Fn(NodeId) -> bool,
+        broadcast_sender: &mut BroadcastSender,
+    ) {
         if self.routine_deadline.is_some_and(|deadline| deadline <= cx.now) {
             self.routine_deadline = None;
-            let verified = self.routine_queue.iter().filter(|(id, _)| cx.roster.is_verified(**id));
-            let bundle: Vec<(u8, Vec<Aged<Record>>)> =
-                verified.map(|(id, prefix_bits)| (*prefix_bits, cx.roster.latest_records(cx.now, *id))).collect();
-            self.routine_queue.clear();
-            fanout.send_bundles(cx, Urgency::Routine, &bundle);
+            let verified_reports = self.routine_report_queue.iter().filter(|(id, _)| cx.roster.is_verified(**id));
+            let record_batch: Vec<(u8, Vec<Aged<Record>>)> = verified_reports
+                .map(|(id, prefix_bits)| (*prefix_bits, cx.roster.latest_records(cx.now, *id)))
+                .collect();
+            self.routine_report_queue.clear();
+            broadcast_sender.send_batches_to_group(cx, Urgency::Routine, &record_batch);
         }
         if self.urgent_deadline.is_some_and(|deadline| deadline <= cx.now) {
-            self.flush_urgent_records(cx, is_validating, fanout);
+            self.flush_urgent_records(cx, is_validating, broadcast_sender);
         }
         if self.retransmit_deadline <= cx.now && !self.retransmissions.is_empty() {
             self.retransmit_deadline = cx.now.after(RETRANSMIT_INTERVAL);
             let records: Vec<Aged<Record>> =
                 self.retransmissions.iter().flat_map(|pending| resolve_records(cx, pending.record_ref)).collect();
-            fanout.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
+            broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
             self.retransmissions.iter_mut().for_each(|pending| pending.transmissions_left -= 1);
             self.retransmissions.retain(|pending| pending.transmissions_left > 0);
         }
@@ -384,7 +407,7 @@ impl Relay {
         &mut self,
         cx: &GossipContext,
         is_validating: impl Fn(NodeId) -> bool,
-        fanout: &mut BroadcastSender,
+        broadcast_sender: &mut BroadcastSender,
     ) {
         self.urgent_queue.retain(|_, (record_ref, _)| cx.roster.get(record_ref.id).is_some());
         // Hold back unverified hosts, and metadata records under validation, which would resolve to their old version.
@@ -405,11 +428,11 @@ impl Relay {
             record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
         };
         if sendable.values().all(|(record_ref, _)| is_load_report(record_ref))
-            && !self.load_bundle_rate_limit.try_take(cx.now)
+            && !self.load_report_rate_limit.try_take(cx.now)
         {
             // Check again soon: one of the reports may turn out to be a refutation.
             self.urgent_deadline =
-                Some(self.load_bundle_rate_limit.next_token_time().min(cx.now.after(URGENT_BATCH_DELAY)));
+                Some(self.load_report_rate_limit.next_token_time().min(cx.now.after(URGENT_BATCH_DELAY)));
             return;
         }
         if !self.urgent_rate_limit.try_take(cx.now) {
@@ -425,9 +448,9 @@ impl Relay {
         };
         let to_send =
             sendable.values().filter(|(record_ref, prefix_bits)| !is_sent_with_metadata(record_ref, *prefix_bits));
-        let bundle: Vec<(u8, Vec<Aged<Record>>)> =
+        let record_batch: Vec<(u8, Vec<Aged<Record>>)> =
             to_send.map(|(record_ref, prefix_bits)| (*prefix_bits, resolve_records(cx, *record_ref))).collect();
-        fanout.send_bundles(cx, Urgency::Urgent, &bundle);
+        broadcast_sender.send_batches_to_group(cx, Urgency::Urgent, &record_batch);
     }
 }
 
@@ -443,7 +466,7 @@ impl BroadcastSender<'_> {
         for _ in 0..TRANSMISSIONS_PER_RECORD {
             self.send_to_relays(cx, Urgency::Urgent, &records, &mut used_relays);
         }
-        for id in groups::members(&cx.live_set.live_ids, cx.local_id, cx.live_set.prefix_bits)
+        for id in groups::group_members(&cx.live_set.live_ids, cx.local_id, cx.live_set.prefix_bits)
             .iter()
             .filter(|id| **id != cx.local_id)
         {
@@ -493,7 +516,7 @@ impl BroadcastSender<'_> {
         }
         if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS
             && urgency == Urgency::Urgent
-            && !self.reachability.is_all_reachable()
+            && !self.reachability.are_all_peers_reachable()
         {
             self.relay_to_unreachable_hosts(cx, records);
         }
@@ -501,7 +524,8 @@ impl BroadcastSender<'_> {
 
     /// In direct mode, asks a few reachable peers to forward urgent records to the hosts that we cannot reach.
     fn relay_to_unreachable_hosts(&mut self, cx: &GossipContext, records: &[Aged<Record>]) {
-        let mut relays: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(|id| *id != cx.local_id).collect();
+        let mut relays: Vec<NodeId> =
+            cx.live_set.responsive_ids.iter().copied().filter(|id| *id != cx.local_id).collect();
         self.rng.shuffle(&mut relays);
         for relay in relays.into_iter().take(RELAYS_TO_UNREACHABLE_HOSTS) {
             let message = Message::Handover { bits: 0, urgency: Urgency::Urgent, records: records.to_vec() };
@@ -510,9 +534,9 @@ impl BroadcastSender<'_> {
     }
 
     /// Sends each member of our group the queued records that are addressed to it.
-    fn send_bundles(&mut self, cx: &GossipContext, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
+    fn send_batches_to_group(&mut self, cx: &GossipContext, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
         let Some(shortest_prefix) = queue.iter().map(|(prefix_bits, _)| *prefix_bits).min() else { return };
-        for id in groups::members(&cx.live_set.live_ids, cx.local_id, shortest_prefix)
+        for id in groups::group_members(&cx.live_set.live_ids, cx.local_id, shortest_prefix)
             .iter()
             .copied()
             .filter(|id| *id != cx.local_id)
@@ -537,11 +561,7 @@ impl BroadcastSender<'_> {
 
 /// Batching delay for the routine reports of a host with this interval.
 fn batch_delay(cx: &GossipContext, interval: Duration) -> Duration {
-    if cx.settings.is_disabled(ProtocolMechanism::Holding) {
-        Duration::ZERO
-    } else {
-        interval / BATCH_DELAYS_PER_INTERVAL
-    }
+    if cx.settings.is_disabled(ProtocolMechanism::Holding) { Duration::ZERO } else { interval / BATCH_DELAY_DIVISOR }
 }
 
 /// Resolves `record_ref` to the latest stored records.

@@ -28,14 +28,14 @@ const MISSED_DELIVERY_WINDOW_INTERVALS: u32 = 2;
 
 /// One repair request in this many goes to an arbitrary member, the rest to our relays. This covers every host while
 /// keeping the set of active peers small.
-const PICKS_PER_RANDOM_PEER: usize = 12;
+const RANDOM_PEER_CHANCE_DENOMINATOR: usize = 12;
 
 /// At most one group member in this many is demoted as a failed relay, which limits the effect of false complaints.
-const MEMBERS_PER_DEMOTED_RELAY: usize = 3;
+const DEMOTED_RELAY_LIMIT_DIVISOR: usize = 3;
 
 /// Why a peer is demoted as a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum RelayDemotion {
+enum RelayDemotionReason {
     /// It complained about another relay. Complaining must not be a way to become one.
     Complained,
     /// It does not forward handovers.
@@ -45,16 +45,16 @@ enum RelayDemotion {
 /// This host's ranking of relay candidates.
 #[derive(Clone, Debug)]
 pub(crate) struct RelaySelector {
-    secret: u64,
+    ranking_secret: u64,
     /// Demoted peers, with expiry time and reason.
-    demoted_relays: BTreeMap<NodeId, (Timestamp, RelayDemotion)>,
+    demoted_relays: BTreeMap<NodeId, (Timestamp, RelayDemotionReason)>,
     /// Peers that recently missed our reports, and when.
     missed_deliveries: BTreeMap<NodeId, Timestamp>,
 }
 
 impl RelaySelector {
     pub fn new(rng: &mut SeededRng) -> Self {
-        Self { secret: rng.next_u64(), demoted_relays: BTreeMap::new(), missed_deliveries: BTreeMap::new() }
+        Self { ranking_secret: rng.next_u64(), demoted_relays: BTreeMap::new(), missed_deliveries: BTreeMap::new() }
     }
 
     /// The best relay among `members`. A demoted peer is the last resort.
@@ -64,7 +64,7 @@ impl RelaySelector {
         } else {
             RELAY_RANK_LIFETIME
         };
-        members.min_by_key(|id| (self.demotion(cx.now, *id), self.rank(cx.now, *id, rank_lifetime)))
+        members.min_by_key(|id| (self.demotion_reason(cx.now, *id), self.rank(cx.now, *id, rank_lifetime)))
     }
 
     /// Drops the state of a host that was removed from the table.
@@ -73,7 +73,7 @@ impl RelaySelector {
         self.missed_deliveries.remove(&id);
     }
 
-    fn demotion(&self, now: Timestamp, id: NodeId) -> Option<RelayDemotion> {
+    fn demotion_reason(&self, now: Timestamp, id: NodeId) -> Option<RelayDemotionReason> {
         self.demoted_relays.get(&id).filter(|(until, _)| *until > now).map(|(_, reason)| *reason)
     }
 
@@ -85,7 +85,7 @@ impl RelaySelector {
 
     fn hash(&self, id: NodeId, epoch: u64) -> u64 {
         let mut hasher = DefaultHasher::new();
-        (self.secret, epoch, id.as_u64()).hash(&mut hasher);
+        (self.ranking_secret, epoch, id.as_u64()).hash(&mut hasher);
         hasher.finish()
     }
 
@@ -98,24 +98,26 @@ impl RelaySelector {
             return;
         }
         self.missed_deliveries.insert(requester, cx.now);
-        let group = groups::members(&cx.live_set.live_ids, requester, cx.live_set.prefix_bits);
+        let group = groups::group_members(&cx.live_set.live_ids, requester, cx.live_set.prefix_bits);
         let hosts_missing_reports: Vec<NodeId> =
             group.iter().copied().filter(|id| self.missed_deliveries.contains_key(id)).collect();
         if hosts_missing_reports.len() < MISSED_DELIVERY_THRESHOLD || group.contains(&cx.local_id) {
             return;
         }
         let until = cx.now.after(RELAY_RANK_LIFETIME);
-        let demoted_count =
-            group.iter().filter(|id| self.demotion(cx.now, **id) == Some(RelayDemotion::NotForwarding)).count();
+        let demoted_count = group
+            .iter()
+            .filter(|id| self.demotion_reason(cx.now, **id) == Some(RelayDemotionReason::NotForwarding))
+            .count();
         if let Some(relay) = self
             .best_relay(cx, group.iter().copied())
-            .filter(|_| (demoted_count + 1) * MEMBERS_PER_DEMOTED_RELAY <= group.len())
+            .filter(|_| (demoted_count + 1) * DEMOTED_RELAY_LIMIT_DIVISOR <= group.len())
         {
-            self.demoted_relays.insert(relay, (until, RelayDemotion::NotForwarding));
+            self.demoted_relays.insert(relay, (until, RelayDemotionReason::NotForwarding));
         }
         for id in hosts_missing_reports {
             self.missed_deliveries.remove(&id);
-            self.demoted_relays.entry(id).or_insert((until, RelayDemotion::Complained));
+            self.demoted_relays.entry(id).or_insert((until, RelayDemotionReason::Complained));
         }
     }
 }
@@ -136,12 +138,12 @@ impl PeerSelector<'_> {
     /// Usually one of our relays. `None` means that the caller should pick any member.
     pub fn preferred_peer(&self, cx: &GossipContext, rng: &mut SeededRng) -> Option<NodeId> {
         let use_random_peer =
-            cx.settings.is_disabled(ProtocolMechanism::StayingRelays) || rng.below(PICKS_PER_RANDOM_PEER) == 0;
+            cx.settings.is_disabled(ProtocolMechanism::StayingRelays) || rng.below(RANDOM_PEER_CHANCE_DENOMINATOR) == 0;
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || use_random_peer {
             return None;
         }
         let random_id = *rng.choose(&cx.live_set.live_ids)?;
-        let group = groups::members(&cx.live_set.live_ids, random_id, cx.live_set.prefix_bits).iter().copied();
+        let group = groups::group_members(&cx.live_set.live_ids, random_id, cx.live_set.prefix_bits).iter().copied();
         self.relay_selector
             .best_relay(cx, group.filter(|id| *id != cx.local_id && self.is_responsive(*id) && !cx.is_suspect(*id)))
     }
@@ -165,7 +167,7 @@ pub(crate) mod fixture {
         /// Treats the given peers as unresponsive.
         pub fn with_unresponsive(unresponsive: &[NodeId]) -> Self {
             let mut reachability = Reachability::new(SeededRng::new(2));
-            unresponsive.iter().for_each(|id| reachability.record_unanswered(*id, Timestamp::ZERO));
+            unresponsive.iter().for_each(|id| reachability.record_missing_reply(*id, Timestamp::ZERO));
             Self(RelaySelector::new(&mut SeededRng::new(1)), reachability)
         }
 
@@ -188,45 +190,47 @@ mod tests {
     }
 
     /// The last host's group and its best-ranked member.
-    fn last_group(fixture: &Fixture, selector: &RelaySelector) -> (Vec<NodeId>, NodeId) {
-        let group = groups::members(&fixture.live_set.live_ids, fixture.id(39), fixture.live_set.prefix_bits).to_vec();
+    fn last_group_and_best_relay(fixture: &Fixture, selector: &RelaySelector) -> (Vec<NodeId>, NodeId) {
+        let group =
+            groups::group_members(&fixture.live_set.live_ids, fixture.id(39), fixture.live_set.prefix_bits).to_vec();
         let relay = selector.best_relay(&fixture.context(), group.iter().copied()).unwrap();
         (group, relay)
     }
 
     #[test]
-    fn relay_rotates_about_every_half_hour() {
+    fn chosen_relay_changes_about_every_half_hour() {
         let mut fixture = fixture();
         let selector = RelaySelector::new(&mut SeededRng::new(1));
-        let (mut relays, mut changes) = (vec![last_group(&fixture, &selector).1], 0);
+        let (mut relays, mut changes) = (vec![last_group_and_best_relay(&fixture, &selector).1], 0);
         let minutes = 24 * 60;
         for _ in 0..minutes {
             fixture.advance_millis(60_000);
-            let relay = last_group(&fixture, &selector).1;
+            let relay = last_group_and_best_relay(&fixture, &selector).1;
             changes += usize::from(relays.last() != Some(&relay));
             relays.push(relay);
         }
         assert!((20..=60).contains(&(minutes / changes)), "{changes} changes in a day");
         relays.sort_unstable();
         relays.dedup();
-        assert_eq!(relays.len(), last_group(&fixture, &selector).0.len());
+        assert_eq!(relays.len(), last_group_and_best_relay(&fixture, &selector).0.len());
     }
 
     #[test]
     fn hosts_choose_relays_independently() {
         let fixture = fixture();
-        let mut chosen: Vec<NodeId> =
-            (0..64).map(|seed| last_group(&fixture, &RelaySelector::new(&mut SeededRng::new(seed))).1).collect();
+        let mut chosen: Vec<NodeId> = (0..64)
+            .map(|seed| last_group_and_best_relay(&fixture, &RelaySelector::new(&mut SeededRng::new(seed))).1)
+            .collect();
         chosen.sort_unstable();
         chosen.dedup();
-        assert_eq!(chosen, last_group(&fixture, &RelaySelector::new(&mut SeededRng::new(1))).0);
+        assert_eq!(chosen, last_group_and_best_relay(&fixture, &RelaySelector::new(&mut SeededRng::new(1))).0);
     }
 
     #[test]
     fn relay_is_replaced_after_two_hosts_miss_reports() {
         let mut fixture = fixture();
         let mut selector = RelaySelector::new(&mut SeededRng::new(1));
-        let (group, relay) = last_group(&fixture, &selector);
+        let (group, relay) = last_group_and_best_relay(&fixture, &selector);
         let others: Vec<NodeId> = group.iter().copied().filter(|id| *id != relay).collect();
         selector.record_missed_delivery(&fixture.context(), others[0]);
         selector.record_missed_delivery(&fixture.context(), others[0]);
@@ -234,32 +238,32 @@ mod tests {
         fixture.advance_millis(40_000);
         selector.record_missed_delivery(&fixture.context(), others[1]);
         selector.record_missed_delivery(&fixture.context(), fixture.id(20));
-        assert_eq!(last_group(&fixture, &selector).1, relay);
+        assert_eq!(last_group_and_best_relay(&fixture, &selector).1, relay);
         selector.record_missed_delivery(&fixture.context(), others[0]);
-        let replacement = last_group(&fixture, &selector).1;
+        let replacement = last_group_and_best_relay(&fixture, &selector).1;
         assert_ne!(replacement, relay);
         fixture.advance_millis(3_600_000);
-        assert_eq!(selector.demotion(fixture.now, relay), None);
+        assert_eq!(selector.demotion_reason(fixture.now, relay), None);
     }
 
     #[test]
     fn false_loss_reports_exclude_at_most_a_third_of_relays() {
         let fixture = fixture();
         let mut selector = RelaySelector::new(&mut SeededRng::new(1));
-        let (group, _) = last_group(&fixture, &selector);
+        let (group, _) = last_group_and_best_relay(&fixture, &selector);
         let falsely_complaining_hosts = &group[..2];
         for _ in 0..100 {
             falsely_complaining_hosts
                 .iter()
                 .for_each(|liar| selector.record_missed_delivery(&fixture.context(), *liar));
-            assert!(!falsely_complaining_hosts.contains(&last_group(&fixture, &selector).1));
+            assert!(!falsely_complaining_hosts.contains(&last_group_and_best_relay(&fixture, &selector).1));
         }
         let demoted_count = group
             .iter()
-            .filter(|id| selector.demotion(fixture.now, **id) == Some(RelayDemotion::NotForwarding))
+            .filter(|id| selector.demotion_reason(fixture.now, **id) == Some(RelayDemotionReason::NotForwarding))
             .count();
-        assert!(demoted_count * MEMBERS_PER_DEMOTED_RELAY <= group.len(), "{demoted_count} of {}", group.len());
+        assert!(demoted_count * DEMOTED_RELAY_LIMIT_DIVISOR <= group.len(), "{demoted_count} of {}", group.len());
         selector.remove_host(falsely_complaining_hosts[0]);
-        assert_eq!(selector.demotion(fixture.now, falsely_complaining_hosts[0]), None);
+        assert_eq!(selector.demotion_reason(fixture.now, falsely_complaining_hosts[0]), None);
     }
 }

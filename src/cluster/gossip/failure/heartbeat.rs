@@ -25,7 +25,7 @@ const HEARTBEAT_PERIOD_MAX: Duration = Duration::from_millis(2_400);
 
 /// With groups and T up to this, bundles arrive about every second. A restarted host rejoins from those, so heartbeats
 /// need not rotate.
-const FREQUENT_BUNDLE_INTERVAL: Duration = Duration::from_secs(5);
+const FREQUENT_REPORTS_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Allowed lateness of a rotating heartbeat.
 const HEARTBEAT_LATENESS_MAX: Duration = Duration::from_millis(250);
@@ -38,16 +38,16 @@ const PINGS_PER_PROBE: u8 = 12;
 const PING_INTERVAL: Duration = Duration::from_millis(80);
 
 /// Helpers per indirect probe.
-const HELPERS_PER_PROBE: usize = 3;
+const INDIRECT_PROBE_PEER_COUNT: usize = 3;
 
 /// A host may be unreachable if a helper hears it while this many of our pings go unanswered.
 const UNANSWERED_PINGS_MIN: u8 = 4;
 
 /// Deadline for a new report after a helper claims that a ring neighbour is alive. The claim alone could be false.
-const LIVENESS_PROOF_TIMEOUT: Duration = Duration::from_millis(700);
+const NEW_REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Maximum number of hosts watched only because they send us heartbeats.
-const WATCHED_NON_NEIGHBOURS_MAX: usize = 64;
+const EXTRA_WATCHED_HOSTS_MAX: usize = 64;
 
 /// A watcher silent for this long, and for over 1.25 T, may be cut off and is pinged instead of sent a heartbeat. The
 /// time is long because with groups, neighbours are heard only by chance.
@@ -55,7 +55,7 @@ const WATCHER_SILENCE_MIN: Duration = Duration::from_secs(120);
 
 /// A peer silent for this long is not expected to help. This exceeds the isolation timeout, so a disconnected host
 /// suspects no peer.
-const HELPER_SILENCE_MAX: Duration = Duration::from_secs(20);
+const INDIRECT_PROBER_SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// An extended timeout is kept for this many intervals, and as many again per doubling.
 const BACKOFF_RETENTION_INTERVALS: u32 = 10;
@@ -68,10 +68,10 @@ pub(crate) struct FailureDetector {
     watchers: Vec<Watcher>,
     /// Position in the heartbeat rotation.
     next_watcher_index: usize,
-    rotation_deadline: Timestamp,
+    next_rotating_heartbeat_at: Timestamp,
     /// Hosts that send us heartbeats but are not our ring neighbours, because they reach fewer peers.
-    watched_non_neighbours: BTreeSet<NodeId>,
-    backoffs: BTreeMap<NodeId, TimeoutBackoff>,
+    extra_watched_hosts: BTreeSet<NodeId>,
+    timeout_backoffs: BTreeMap<NodeId, TimeoutBackoff>,
     /// Cached deadline. Traffic can only postpone it.
     deadline: Option<Timestamp>,
 }
@@ -103,8 +103,8 @@ struct Probe {
     pings_sent: u8,
     next_ping_at: Timestamp,
     port_closed: bool,
-    helpers: Vec<NodeId>,
-    helper_confirmed_silence: bool,
+    indirect_probers: Vec<NodeId>,
+    indirect_probe_failed: bool,
     /// When a helper first reported the host alive.
     reported_alive_at: Option<Timestamp>,
 }
@@ -131,28 +131,28 @@ fn watcher_count(cx: &GossipContext) -> usize {
 
 /// Spacing of rotating heartbeats. One watcher expects a heartbeat every 0.8 s regardless of other traffic, so a host
 /// that restarts with an empty table is soon missed and sent a hello.
-fn rotation_interval(cx: &GossipContext) -> Duration {
+fn heartbeat_rotation_interval(cx: &GossipContext) -> Duration {
     HEARTBEAT_PERIOD_MAX / watcher_count(cx) as u32
 }
 
 /// Whether a host with this interval rotates its heartbeats.
 fn rotates_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
-    let has_frequent_bundles =
-        cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= FREQUENT_BUNDLE_INTERVAL;
-    heartbeat_period(interval) > rotation_interval(cx) && !has_frequent_bundles
+    let receives_frequent_reports =
+        cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= FREQUENT_REPORTS_INTERVAL_MAX;
+    heartbeat_period(interval) > heartbeat_rotation_interval(cx) && !receives_frequent_reports
 }
 
 impl Probe {
     fn new(now: Timestamp, rng: &mut SeededRng) -> Self {
-        let (token, helpers) = (rng.next_u64() as u32, Vec::new());
+        let (token, indirect_probers) = (rng.next_u64() as u32, Vec::new());
         Self {
             started_at: now,
             token,
             pings_sent: 0,
             next_ping_at: now,
             port_closed: false,
-            helpers,
-            helper_confirmed_silence: false,
+            indirect_probers,
+            indirect_probe_failed: false,
             reported_alive_at: None,
         }
     }
@@ -173,7 +173,7 @@ impl WatchedHost {
     fn heartbeat_overdue_at(&self, cx: &GossipContext) -> Option<Timestamp> {
         let active_watchers = cx.live_set.live_ids.len().saturating_sub(1).clamp(1, watcher_count(cx));
         let rotation_period =
-            rotation_interval(cx) * u32::try_from(active_watchers).unwrap_or(1) + HEARTBEAT_LATENESS_MAX;
+            heartbeat_rotation_interval(cx) * u32::try_from(active_watchers).unwrap_or(1) + HEARTBEAT_LATENESS_MAX;
         self.last_heartbeat.map(|received_at| received_at.after(rotation_period))
     }
 }
@@ -185,9 +185,9 @@ impl FailureDetector {
             watched: Vec::new(),
             watchers: Vec::new(),
             next_watcher_index: 0,
-            rotation_deadline: Timestamp::ZERO,
-            watched_non_neighbours: BTreeSet::new(),
-            backoffs: BTreeMap::new(),
+            next_rotating_heartbeat_at: Timestamp::ZERO,
+            extra_watched_hosts: BTreeSet::new(),
+            timeout_backoffs: BTreeMap::new(),
             deadline: None,
         }
     }
@@ -204,49 +204,52 @@ impl FailureDetector {
     }
 
     /// Recomputes watchers and watched hosts from the ring. Each newly watched host is checked for reachability.
-    pub fn update_from_ring(&mut self, cx: &GossipContext, out: &mut Effects) {
+    pub fn update_watch_assignments(&mut self, cx: &GossipContext, out: &mut Effects) {
         if cx.settings.is_disabled(ProtocolMechanism::Watching) {
             return;
         }
-        let ring = &cx.live_set.ring;
-        let index = ring.partition_point(|id| *id < cx.local_id);
-        let peer_count = ring.len().saturating_sub(usize::from(ring.get(index) == Some(&cx.local_id)));
+        let sorted_host_ids = &cx.live_set.responsive_ids;
+        let index = sorted_host_ids.partition_point(|id| *id < cx.local_id);
+        let peer_count =
+            sorted_host_ids.len().saturating_sub(usize::from(sorted_host_ids.get(index) == Some(&cx.local_id)));
         let count = peer_count.min(watcher_count(cx));
-        let successor = |steps: usize| ring[(index + steps) % ring.len()];
+        let successor = |steps: usize| sorted_host_ids[(index + steps) % sorted_host_ids.len()];
         self.watchers = (1..=count).map(successor).map(|id| Watcher { id, last_sent: self.last_sent(id) }).collect();
-        let neighbours: Vec<NodeId> = (1..=count).map(|steps| successor(ring.len() - steps)).collect();
-        self.watched_non_neighbours.retain(|id| ring.binary_search(id).is_ok() && !neighbours.contains(id));
+        let neighbours: Vec<NodeId> = (1..=count).map(|steps| successor(sorted_host_ids.len() - steps)).collect();
+        self.extra_watched_hosts.retain(|id| sorted_host_ids.binary_search(id).is_ok() && !neighbours.contains(id));
         // The host that replaces a suspect may have crashed together with all its watchers.
         let has_suspect_neighbour =
             self.watched.iter().any(|watched| watched.is_neighbour && cx.is_suspect(watched.id));
-        let non_neighbours = self.watched_non_neighbours.iter().map(|id| (*id, false));
-        let watched = neighbours.into_iter().map(|id| (id, true)).chain(non_neighbours).map(|(id, is_neighbour)| {
+        let extra_hosts = self.extra_watched_hosts.iter().map(|id| (*id, false));
+        let watched = neighbours.into_iter().map(|id| (id, true)).chain(extra_hosts).map(|(id, is_neighbour)| {
             let existing = self.watched.iter().find(|watched| watched.id == id).cloned();
             let existing = existing.unwrap_or_else(|| {
                 out.push(Effect::CheckReachability(id));
-                let may_lack_watchers = has_suspect_neighbour && is_neighbour && !self.backoffs.contains_key(&id);
+                let may_lack_watchers =
+                    has_suspect_neighbour && is_neighbour && !self.timeout_backoffs.contains_key(&id);
                 let probe = may_lack_watchers.then(|| Probe::new(cx.now, &mut self.rng));
                 WatchedHost { id, watched_since: cx.now, is_neighbour, last_heartbeat: None, probe }
             });
             WatchedHost { is_neighbour, ..existing }
         });
         self.watched = watched.collect();
-        let retention = cx.live_set.median_interval * BACKOFF_RETENTION_INTERVALS;
-        self.backoffs.retain(|_, backoff| cx.now.since(backoff.changed_at) < retention * (backoff.doublings + 1));
+        let backoff_retention = cx.live_set.median_interval * BACKOFF_RETENTION_INTERVALS;
+        self.timeout_backoffs
+            .retain(|_, backoff| cx.now.since(backoff.changed_at) < backoff_retention * (backoff.doublings + 1));
         self.update_deadline(cx);
     }
 
     /// Handles a heartbeat, whose sender expects us to watch it.
     pub fn handle_heartbeat(&mut self, cx: &GossipContext, sender: NodeId, out: &mut Effects) {
         self.record_heartbeat(cx, sender);
-        let is_reachable = cx.live_set.ring.binary_search(&sender).is_ok();
+        let is_reachable = cx.live_set.responsive_ids.binary_search(&sender).is_ok();
         if is_reachable
             && !self.is_watching(sender)
-            && self.watched_non_neighbours.len() < WATCHED_NON_NEIGHBOURS_MAX
+            && self.extra_watched_hosts.len() < EXTRA_WATCHED_HOSTS_MAX
             && sender != cx.local_id
         {
-            self.watched_non_neighbours.insert(sender);
-            self.update_from_ring(cx, out);
+            self.extra_watched_hosts.insert(sender);
+            self.update_watch_assignments(cx, out);
         }
     }
 
@@ -289,7 +292,7 @@ impl FailureDetector {
     }
 
     /// Records that a message was sent to `id`.
-    pub fn record_sent(&mut self, now: Timestamp, id: NodeId) {
+    pub fn record_message_sent(&mut self, now: Timestamp, id: NodeId) {
         self.watchers.iter_mut().filter(|watcher| watcher.id == id).for_each(|watcher| watcher.last_sent = now);
     }
 
@@ -298,37 +301,38 @@ impl FailureDetector {
     }
 
     fn send(&mut self, cx: &GossipContext, id: NodeId, message: Message, out: &mut Effects) {
-        self.record_sent(cx.now, id);
+        self.record_message_sent(cx.now, id);
         out.push(Effect::Send(Destination::Member(id), message));
     }
 
     fn update_deadline(&mut self, cx: &GossipContext) {
         let period = heartbeat_period(cx.settings.interval);
         let heartbeats = self.watchers.iter().map(|watcher| watcher.last_sent.after(period));
-        let rotation_deadline = rotates_heartbeats(cx, cx.settings.interval).then_some(self.rotation_deadline);
+        let next_rotating_heartbeat_at =
+            rotates_heartbeats(cx, cx.settings.interval).then_some(self.next_rotating_heartbeat_at);
         let probes = self.watched.iter().map(|watched| match &watched.probe {
             Some(probe) => probe.next_ping_at,
             None => {
                 watched.heartbeat_overdue_at(cx).into_iter().fold(self.probe_start_time(cx, watched), Timestamp::min)
             }
         });
-        self.deadline = heartbeats.chain(rotation_deadline).chain(probes).min();
+        self.deadline = heartbeats.chain(next_rotating_heartbeat_at).chain(probes).min();
     }
 
     /// When a watched host's silence triggers a probe.
     fn probe_start_time(&self, cx: &GossipContext, watched: &WatchedHost) -> Timestamp {
         let interval = cx.roster.get(watched.id).map_or(cx.settings.interval, Host::interval);
         let silence = heartbeat_period(interval) + EXTRA_SILENCE_BEFORE_PROBE;
-        let doublings = self.backoffs.get(&watched.id).map_or(0, |backoff| backoff.doublings);
+        let doublings = self.timeout_backoffs.get(&watched.id).map_or(0, |backoff| backoff.doublings);
         let max_timeout = interval.max(HEARTBEAT_PERIOD_MAX + EXTRA_SILENCE_BEFORE_PROBE);
         watched.silent_since(cx).after((silence * 2u32.saturating_pow(doublings)).min(max_timeout))
     }
 
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
-        if rotates_heartbeats(cx, cx.settings.interval) && self.rotation_deadline <= cx.now {
-            let next_rotation = self.rotation_deadline.after(rotation_interval(cx));
-            self.rotation_deadline =
-                if next_rotation > cx.now { next_rotation } else { cx.now.after(rotation_interval(cx)) };
+        if rotates_heartbeats(cx, cx.settings.interval) && self.next_rotating_heartbeat_at <= cx.now {
+            let next_rotation = self.next_rotating_heartbeat_at.after(heartbeat_rotation_interval(cx));
+            self.next_rotating_heartbeat_at =
+                if next_rotation > cx.now { next_rotation } else { cx.now.after(heartbeat_rotation_interval(cx)) };
             self.next_watcher_index += 1;
             let watcher_index = self.next_watcher_index.checked_rem(self.watchers.len());
             if let Some(id) = watcher_index.map(|watcher_index| self.watchers[watcher_index].id) {
@@ -342,9 +346,9 @@ impl FailureDetector {
             }
         }
         for index in 0..self.watched.len() {
-            self.check_host(cx, index, out);
+            self.update_probe_of_host(cx, index, out);
         }
-        self.watched.retain(|watched| watched.is_neighbour || self.watched_non_neighbours.contains(&watched.id));
+        self.watched.retain(|watched| watched.is_neighbour || self.extra_watched_hosts.contains(&watched.id));
         self.update_deadline(cx);
     }
 
@@ -353,18 +357,18 @@ impl FailureDetector {
         if !cx.is_silent_for(watcher, WATCHER_SILENCE_MIN) {
             return self.send(cx, watcher, Message::Heartbeat, out);
         }
-        self.record_sent(cx.now, watcher);
+        self.record_message_sent(cx.now, watcher);
         out.push(Effect::CheckReachability(watcher));
     }
 
     /// Starts, advances or ends the probe of the watched host at `index`.
-    fn check_host(&mut self, cx: &GossipContext, index: usize, out: &mut Effects) {
+    fn update_probe_of_host(&mut self, cx: &GossipContext, index: usize, out: &mut Effects) {
         let mut watched = self.watched[index].clone();
         if let Some(started_at) = watched.probe.as_ref().map(|probe| probe.started_at) {
             if watched.silent_since(cx) > started_at {
                 watched.probe = None;
                 // A non-neighbour that responds but sends no heartbeats has chosen other watchers.
-                self.watched_non_neighbours.remove(&watched.id);
+                self.extra_watched_hosts.remove(&watched.id);
             } else if watched.has_sent_all_pings()
                 && cx.roster.get(watched.id).and_then(Host::newest_record_at) > Some(started_at)
             {
@@ -397,7 +401,7 @@ impl FailureDetector {
             self.send(cx, id, Message::Ping { token: probe.token }, out);
             match probe.pings_sent {
                 3 => {
-                    probe.helpers = self.pick_helpers(cx, id);
+                    probe.indirect_probers = self.choose_indirect_probers(cx, id);
                     self.request_indirect_probes(cx, id, probe, out);
                 }
                 // The host may have a new session and be unable to decrypt the pings.
@@ -409,21 +413,24 @@ impl FailureDetector {
             return;
         }
         out.push(Effect::PingsUnanswered(id, probe.started_at));
-        let is_long_silent = |other: &NodeId| cx.is_silent_for(*other, HELPER_SILENCE_MAX);
-        let has_no_helpers =
-            cx.live_set.ring.iter().all(|other| *other == cx.local_id || *other == id || is_long_silent(other));
-        let proof_deadline =
-            probe.reported_alive_at.map(|reported_alive_at| reported_alive_at.after(LIVENESS_PROOF_TIMEOUT));
-        if let Some(until) = proof_deadline.filter(|until| *until > cx.now) {
+        let is_long_silent = |other: &NodeId| cx.is_silent_for(*other, INDIRECT_PROBER_SILENCE_MAX);
+        let has_no_indirect_probers = cx
+            .live_set
+            .responsive_ids
+            .iter()
+            .all(|other| *other == cx.local_id || *other == id || is_long_silent(other));
+        let new_report_deadline =
+            probe.reported_alive_at.map(|reported_alive_at| reported_alive_at.after(NEW_REPORT_TIMEOUT));
+        if let Some(until) = new_report_deadline.filter(|until| *until > cx.now) {
             probe.next_ping_at = until;
-        } else if probe.helper_confirmed_silence || probe.reported_alive_at.is_some() || has_no_helpers {
+        } else if probe.indirect_probe_failed || probe.reported_alive_at.is_some() || has_no_indirect_probers {
             watched.probe = None;
             watched.watched_since = cx.now;
             out.push(Effect::RaiseSuspicion(id));
         } else if probe.pings_sent < PINGS_PER_PROBE {
             // The port is closed, but a helper must confirm the failure.
-            if probe.helpers.is_empty() {
-                probe.helpers = self.pick_helpers(cx, id);
+            if probe.indirect_probers.is_empty() {
+                probe.indirect_probers = self.choose_indirect_probers(cx, id);
             }
             probe.pings_sent += 1;
             probe.next_ping_at = cx.now.after(PING_INTERVAL);
@@ -434,33 +441,35 @@ impl FailureDetector {
         }
     }
 
-    fn pick_helpers(&mut self, cx: &GossipContext, suspect: NodeId) -> Vec<NodeId> {
-        let mut helpers = Vec::with_capacity(HELPERS_PER_PROBE);
-        for _ in 0..4 * HELPERS_PER_PROBE {
-            match self.rng.choose(&cx.live_set.ring) {
-                Some(id) if *id != cx.local_id && *id != suspect && !helpers.contains(id) => helpers.push(*id),
+    fn choose_indirect_probers(&mut self, cx: &GossipContext, suspect: NodeId) -> Vec<NodeId> {
+        let mut indirect_probers = Vec::with_capacity(INDIRECT_PROBE_PEER_COUNT);
+        for _ in 0..4 * INDIRECT_PROBE_PEER_COUNT {
+            match self.rng.choose(&cx.live_set.responsive_ids) {
+                Some(id) if *id != cx.local_id && *id != suspect && !indirect_probers.contains(id) => {
+                    indirect_probers.push(*id)
+                }
                 Some(_) | None => {}
             }
-            if helpers.len() == HELPERS_PER_PROBE {
+            if indirect_probers.len() == INDIRECT_PROBE_PEER_COUNT {
                 break;
             }
         }
-        helpers
+        indirect_probers
     }
 
     fn request_indirect_probes(&mut self, cx: &GossipContext, suspect: NodeId, probe: &Probe, out: &mut Effects) {
         // Only contact since the first ping is evidence. Otherwise two watchers that received the host's last datagram
         // together would reassure each other indefinitely.
         let silence = Age::between(cx.now, probe.started_at);
-        for helper in &probe.helpers {
-            let inquiry = Inquiry { token: probe.token, suspect, silence };
-            self.send(cx, *helper, Message::Inquire(inquiry), out);
+        for helper in &probe.indirect_probers {
+            let probe_request = Inquiry { token: probe.token, suspect, silence };
+            self.send(cx, *helper, Message::Inquire(probe_request), out);
         }
     }
 
     /// Doubles the silence timeout for `id` after it refuted our suspicion.
     pub fn handle_refutation(&mut self, now: Timestamp, id: NodeId) {
-        let backoff = self.backoffs.entry(id).or_insert(TimeoutBackoff { doublings: 0, changed_at: now });
+        let backoff = self.timeout_backoffs.entry(id).or_insert(TimeoutBackoff { doublings: 0, changed_at: now });
         backoff.doublings = (backoff.doublings + 1).min(16);
         backoff.changed_at = now;
     }
@@ -475,20 +484,20 @@ impl FailureDetector {
     }
 
     /// Handles a helper's verdict.
-    pub fn handle_probe_verdict(
+    pub fn handle_indirect_probe_result(
         &mut self,
         now: Timestamp,
         sender: NodeId,
         token: u32,
-        verdict: Verdict,
+        probe_result: Verdict,
         out: &mut Effects,
     ) {
         for watched in &mut self.watched {
             let Some(probe) = &mut watched.probe else { continue };
-            if probe.token != token || !probe.helpers.contains(&sender) {
+            if probe.token != token || !probe.indirect_probers.contains(&sender) {
                 continue;
             }
-            match verdict {
+            match probe_result {
                 Verdict::Alive if watched.is_neighbour => {
                     probe.reported_alive_at.get_or_insert(now);
                 }
@@ -499,7 +508,7 @@ impl FailureDetector {
                     watched.probe = None;
                     watched.watched_since = now;
                 }
-                Verdict::Silent => probe.helper_confirmed_silence = true,
+                Verdict::Silent => probe.indirect_probe_failed = true,
             }
         }
     }

@@ -16,7 +16,7 @@ const INDIRECT_PING_INTERVAL: Duration = Duration::from_millis(100);
 const CONCURRENT_PROBES_MAX: usize = 64;
 
 /// How long a verdict is cached for retransmitted requests.
-const VERDICT_CACHE_TTL: Duration = Duration::from_secs(2);
+const PROBE_RESULT_CACHE_TTL: Duration = Duration::from_secs(2);
 
 /// Probes run on behalf of other hosts.
 #[derive(Clone, Debug, Default)]
@@ -29,11 +29,11 @@ pub(crate) struct IndirectProbes {
 #[derive(Clone, Debug)]
 struct IndirectProbe {
     requester: Destination,
-    inquiry: Inquiry,
+    probe_request: Inquiry,
     started_at: Timestamp,
     pings_sent: u8,
     next_step_at: Timestamp,
-    cached_verdict: Option<Verdict>,
+    cached_result: Option<Verdict>,
     /// Whether the requester has been sent a newer report of the suspect.
     is_report_forwarded: bool,
 }
@@ -53,48 +53,53 @@ impl IndirectProbes {
         &mut self,
         cx: &GossipContext,
         requester: Destination,
-        inquiry: Inquiry,
+        probe_request: Inquiry,
         out: &mut Effects,
     ) {
-        if cx.roster.get(inquiry.suspect).is_none_or(|host| host.metadata.is_none()) {
+        if cx.roster.get(probe_request.suspect).is_none_or(|host| host.metadata.is_none()) {
             return;
         }
-        let last_heard = cx.last_heard(inquiry.suspect);
-        let is_alive = last_heard.is_some_and(|last_heard| cx.now.since(last_heard) < inquiry.silence.as_duration());
-        let existing =
-            self.probes.iter_mut().find(|probe| probe.requester == requester && probe.inquiry.token == inquiry.token);
-        if let Some(existing) = existing {
-            existing.cached_verdict = if is_alive { Some(Verdict::Alive) } else { existing.cached_verdict };
-            existing.is_report_forwarded = false;
-            if let Some(verdict) = existing.cached_verdict {
-                send_verdict(requester, inquiry, verdict, out);
+        let last_heard = cx.last_heard(probe_request.suspect);
+        let is_alive =
+            last_heard.is_some_and(|last_heard| cx.now.since(last_heard) < probe_request.silence.as_duration());
+        let existing_probe = self
+            .probes
+            .iter_mut()
+            .find(|probe| probe.requester == requester && probe.probe_request.token == probe_request.token);
+        if let Some(existing_probe) = existing_probe {
+            existing_probe.cached_result = if is_alive { Some(Verdict::Alive) } else { existing_probe.cached_result };
+            existing_probe.is_report_forwarded = false;
+            if let Some(probe_result) = existing_probe.cached_result {
+                send_probe_result(requester, probe_request, probe_result, out);
             }
         } else if self.probes.len() < CONCURRENT_PROBES_MAX {
-            let next_step_at = if is_alive { cx.now.after(VERDICT_CACHE_TTL) } else { cx.now };
-            let cached_verdict = is_alive.then_some(Verdict::Alive);
-            cached_verdict.into_iter().for_each(|verdict| send_verdict(requester, inquiry, verdict, out));
+            let next_step_at = if is_alive { cx.now.after(PROBE_RESULT_CACHE_TTL) } else { cx.now };
+            let cached_result = is_alive.then_some(Verdict::Alive);
+            cached_result
+                .into_iter()
+                .for_each(|probe_result| send_probe_result(requester, probe_request, probe_result, out));
             let probe = IndirectProbe {
                 requester,
-                inquiry,
+                probe_request,
                 started_at: cx.now,
                 pings_sent: 0,
                 next_step_at,
-                cached_verdict,
+                cached_result,
                 is_report_forwarded: false,
             };
             self.probes.push(probe);
             self.tick(cx, out);
         } else if is_alive {
-            send_verdict(requester, inquiry, Verdict::Alive, out);
+            send_probe_result(requester, probe_request, Verdict::Alive, out);
         }
     }
 
     /// Forwards a new report of `id` to the requesters as evidence for our positive verdict.
     pub fn handle_new_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let newest_record_at = cx.roster.get(id).and_then(Host::newest_record_at);
-        for probe in self.probes.iter_mut().filter(|probe| probe.inquiry.suspect == id) {
+        for probe in self.probes.iter_mut().filter(|probe| probe.probe_request.suspect == id) {
             let proves_suspect_alive =
-                probe.cached_verdict == Some(Verdict::Alive) && newest_record_at >= Some(probe.started_at);
+                probe.cached_result == Some(Verdict::Alive) && newest_record_at >= Some(probe.started_at);
             if proves_suspect_alive && !std::mem::replace(&mut probe.is_report_forwarded, true) {
                 out.push(Effect::Send(
                     probe.requester,
@@ -106,34 +111,34 @@ impl IndirectProbes {
 
     /// Completes pending probes of `id` when a datagram arrives from it.
     pub fn handle_datagram(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
-        if self.probes.iter().any(|probe| probe.inquiry.suspect == id && probe.cached_verdict.is_none()) {
+        if self.probes.iter().any(|probe| probe.probe_request.suspect == id && probe.cached_result.is_none()) {
             self.tick(cx, out);
         }
     }
 
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
-        self.probes.retain(|probe| cx.now.since(probe.started_at) < VERDICT_CACHE_TTL);
+        self.probes.retain(|probe| cx.now.since(probe.started_at) < PROBE_RESULT_CACHE_TTL);
         for probe in &mut self.probes {
-            let last_heard = cx.last_heard(probe.inquiry.suspect);
-            if probe.cached_verdict.is_none() && last_heard.is_some_and(|last_heard| last_heard > probe.started_at) {
-                probe.cached_verdict = Some(Verdict::Alive);
+            let last_heard = cx.last_heard(probe.probe_request.suspect);
+            if probe.cached_result.is_none() && last_heard.is_some_and(|last_heard| last_heard > probe.started_at) {
+                probe.cached_result = Some(Verdict::Alive);
             } else if probe.next_step_at > cx.now {
                 continue;
-            } else if probe.cached_verdict.is_none() && probe.pings_sent < PINGS_PER_INDIRECT_PROBE {
+            } else if probe.cached_result.is_none() && probe.pings_sent < PINGS_PER_INDIRECT_PROBE {
                 probe.pings_sent += 1;
                 probe.next_step_at = cx.now.after(INDIRECT_PING_INTERVAL);
-                let ping = Message::Ping { token: probe.inquiry.token };
-                out.push(Effect::Send(Destination::Member(probe.inquiry.suspect), ping));
+                let ping = Message::Ping { token: probe.probe_request.token };
+                out.push(Effect::Send(Destination::Member(probe.probe_request.suspect), ping));
                 continue;
-            } else if probe.cached_verdict.is_none() {
-                probe.cached_verdict = Some(Verdict::Silent);
+            } else if probe.cached_result.is_none() {
+                probe.cached_result = Some(Verdict::Silent);
             } else {
-                probe.next_step_at = probe.started_at.after(VERDICT_CACHE_TTL);
+                probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
                 continue;
             }
-            probe.next_step_at = probe.started_at.after(VERDICT_CACHE_TTL);
-            if let Some(verdict) = probe.cached_verdict {
-                send_verdict(probe.requester, probe.inquiry, verdict, out);
+            probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
+            if let Some(probe_result) = probe.cached_result {
+                send_probe_result(probe.requester, probe.probe_request, probe_result, out);
             }
         }
         self.deadline = self.probes.iter().map(|probe| probe.next_step_at).min();
@@ -141,13 +146,13 @@ impl IndirectProbes {
 }
 
 /// Sends the verdict. A live suspect also learns which watcher cannot hear it, so that it can choose another.
-fn send_verdict(requester: Destination, inquiry: Inquiry, verdict: Verdict, out: &mut Effects) {
-    out.push(Effect::Send(requester, Message::Answer { token: inquiry.token, verdict }));
-    if let (Verdict::Alive, Destination::Member(watcher)) = (verdict, requester)
-        && watcher != inquiry.suspect
+fn send_probe_result(requester: Destination, probe_request: Inquiry, probe_result: Verdict, out: &mut Effects) {
+    out.push(Effect::Send(requester, Message::Answer { token: probe_request.token, verdict: probe_result }));
+    if let (Verdict::Alive, Destination::Member(watcher)) = (probe_result, requester)
+        && watcher != probe_request.suspect
     {
-        let notice = Inquiry { token: inquiry.token, suspect: watcher, silence: Age::default() };
-        out.push(Effect::Send(Destination::Member(inquiry.suspect), Message::Inquire(notice)));
+        let one_way_link_notice = Inquiry { token: probe_request.token, suspect: watcher, silence: Age::default() };
+        out.push(Effect::Send(Destination::Member(probe_request.suspect), Message::Inquire(one_way_link_notice)));
     }
 }
 
@@ -158,28 +163,33 @@ mod tests {
 
     /// Host 1 requests a probe of host 2.
     fn request_probe(fixture: &Fixture, indirect_probes: &mut IndirectProbes, token: u32) -> Effects {
-        let inquiry = Inquiry { token, suspect: fixture.id(2), silence: Age::from_hundredths(12) };
+        let probe_request = Inquiry { token, suspect: fixture.id(2), silence: Age::from_hundredths(12) };
         let mut out = Effects::new();
-        indirect_probes.handle_probe_request(&fixture.context(), Destination::Member(fixture.id(1)), inquiry, &mut out);
+        indirect_probes.handle_probe_request(
+            &fixture.context(),
+            Destination::Member(fixture.id(1)),
+            probe_request,
+            &mut out,
+        );
         out
     }
 
-    fn verdicts(effects: &[Effect]) -> Vec<Verdict> {
-        let verdict = |effect: &Effect| match effect {
-            Effect::Send(_, Message::Answer { verdict, .. }) => Some(*verdict),
+    fn sent_probe_results(effects: &[Effect]) -> Vec<Verdict> {
+        let probe_result = |effect: &Effect| match effect {
+            Effect::Send(_, Message::Answer { verdict: probe_result, .. }) => Some(*probe_result),
             _ => None,
         };
-        effects.iter().filter_map(verdict).collect()
+        effects.iter().filter_map(probe_result).collect()
     }
 
     #[test]
-    fn recently_heard_suspect_is_reported_alive_and_notified() {
+    fn probe_reports_recently_heard_host_alive_and_notifies_it() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let out = request_probe(&fixture, &mut IndirectProbes::default(), 1);
-        assert_eq!(verdicts(&out), [Verdict::Alive]);
-        let notice = Inquiry { token: 1, suspect: fixture.id(1), silence: Age::default() };
-        assert_eq!(recipients(&out, |message| *message == Message::Inquire(notice)), [fixture.id(2)]);
+        assert_eq!(sent_probe_results(&out), [Verdict::Alive]);
+        let one_way_link_notice = Inquiry { token: 1, suspect: fixture.id(1), silence: Age::default() };
+        assert_eq!(recipients(&out, |message| *message == Message::Inquire(one_way_link_notice)), [fixture.id(2)]);
     }
 
     #[test]
@@ -188,11 +198,11 @@ mod tests {
         fixture.advance_millis(5_000);
         let (start, mut indirect_probes) = (fixture.now, IndirectProbes::default());
         let mut out = request_probe(&fixture, &mut indirect_probes, 1);
-        while verdicts(&out).is_empty() {
+        while sent_probe_results(&out).is_empty() {
             fixture.now = indirect_probes.deadline().expect("the probe is still running");
             indirect_probes.tick(&fixture.context(), &mut out);
         }
-        assert_eq!(verdicts(&out), [Verdict::Silent]);
+        assert_eq!(sent_probe_results(&out), [Verdict::Silent]);
         assert_eq!(recipients(&out, |message| matches!(message, Message::Ping { .. })), [fixture.id(2); 5]);
         assert_eq!(fixture.now.since(start), Duration::from_millis(500));
         // A repeated request gets the cached verdict.
@@ -206,13 +216,13 @@ mod tests {
         let mut indirect_probes = IndirectProbes::default();
         let mut out = request_probe(&fixture, &mut indirect_probes, 1);
         fixture.advance_millis(1);
-        fixture.receive_from(2);
+        fixture.mark_host_as_heard(2);
         indirect_probes.handle_datagram(&fixture.context(), fixture.id(2), &mut out);
-        assert_eq!(verdicts(&out), [Verdict::Alive]);
+        assert_eq!(sent_probe_results(&out), [Verdict::Alive]);
     }
 
     #[test]
-    fn live_suspects_new_report_is_forwarded_to_requester_once() {
+    fn probed_hosts_new_report_is_forwarded_to_requester_once() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let mut indirect_probes = IndirectProbes::default();

@@ -18,7 +18,7 @@ const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Minimum spacing of extra pings to an unreachable peer whose datagrams still arrive.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
+const UNREACHABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Lower bound of the silence threshold when T is short.
 const SILENCE_THRESHOLD_MIN: Duration = Duration::from_secs(2);
@@ -32,9 +32,9 @@ const PINGS_PER_CHECK: u8 = 8;
 const CHECK_PING_INTERVAL: Duration = Duration::from_millis(125);
 
 /// Frequency and size limits of a reachability sweep, which skips peers that were just heard.
-const PING_SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(10);
-const PING_SWEEP_PEERS_MAX: usize = 64;
-const RECENT_CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
+const SILENT_PEER_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const SILENT_PEERS_PER_SCAN_MAX: usize = 64;
+const RECENTLY_HEARD_WINDOW: Duration = Duration::from_secs(1);
 
 /// Which peers this host can reach.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ pub(crate) struct Reachability {
     /// Peers heard only indirectly, and their deadlines for answering our pings.
     reply_deadlines: BTreeMap<NodeId, Timestamp>,
     next_ping_at: Option<Timestamp>,
-    last_sweep: Option<Timestamp>,
+    last_silent_peer_scan_at: Option<Timestamp>,
 }
 
 impl Reachability {
@@ -61,7 +61,7 @@ impl Reachability {
             unreachable: BTreeMap::new(),
             reply_deadlines: BTreeMap::new(),
             next_ping_at: None,
-            last_sweep: None,
+            last_silent_peer_scan_at: None,
         }
     }
 
@@ -75,7 +75,7 @@ impl Reachability {
     }
 
     /// Whether no peer is known to be unreachable.
-    pub fn is_all_reachable(&self) -> bool {
+    pub fn are_all_peers_reachable(&self) -> bool {
         self.unreachable.is_empty()
     }
 
@@ -88,19 +88,19 @@ impl Reachability {
     }
 
     /// Records that pings have gone unanswered since `since`.
-    pub fn record_unanswered(&mut self, id: NodeId, since: Timestamp) {
+    pub fn record_missing_reply(&mut self, id: NodeId, since: Timestamp) {
         self.unanswered_since.entry(id).or_insert(since);
     }
 
     /// Drops the state of hosts that are no longer in the table.
-    pub fn retain(&mut self, is_known: impl Fn(NodeId) -> bool) {
+    pub fn retain_known_peers(&mut self, is_known: impl Fn(NodeId) -> bool) {
         self.unanswered_since.retain(|id, _| is_known(*id));
         self.unreachable.retain(|id, _| is_known(*id));
         self.reply_deadlines.retain(|id, _| is_known(*id));
     }
 
     /// Records that `id` was alive at `alive_at`. If it was already ignoring our pings then, it is unreachable.
-    pub fn record_alive(&mut self, cx: &GossipContext, id: NodeId, alive_at: Timestamp, out: &mut Effects) {
+    pub fn record_peer_alive(&mut self, cx: &GossipContext, id: NodeId, alive_at: Timestamp, out: &mut Effects) {
         if self.unanswered_since.get(&id).is_some_and(|since| alive_at > *since) {
             self.mark_unreachable(cx.now, id, out);
             self.ping_silent_peers(cx, out);
@@ -110,25 +110,25 @@ impl Reachability {
     fn mark_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         self.unanswered_since.remove(&id);
         self.reply_deadlines.remove(&id);
-        self.unreachable.insert(id, now.before(RECHECK_INTERVAL));
+        self.unreachable.insert(id, now.before(UNREACHABLE_RECHECK_INTERVAL));
         self.next_ping_at.get_or_insert(now.after(PING_INTERVAL_MIN));
         out.push(Effect::InvalidateLiveSet);
     }
 
     /// One broken path suggests others. Pings quiet peers so that their next records reveal which are unreachable.
     fn ping_silent_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
-        let delay = cx.settings.interval.max(PING_SWEEP_INTERVAL_MIN);
-        if self.last_sweep.is_some_and(|swept_at| cx.now.since(swept_at) < delay) {
+        let delay = cx.settings.interval.max(SILENT_PEER_SCAN_INTERVAL_MIN);
+        if self.last_silent_peer_scan_at.is_some_and(|swept_at| cx.now.since(swept_at) < delay) {
             return;
         }
-        self.last_sweep = Some(cx.now);
+        self.last_silent_peer_scan_at = Some(cx.now);
         let is_silent = |id: &NodeId| {
             *id != cx.local_id
-                && cx.last_heard(*id).is_none_or(|last_heard| cx.now.since(last_heard) > RECENT_CONTACT_AGE_MAX)
+                && cx.last_heard(*id).is_none_or(|last_heard| cx.now.since(last_heard) > RECENTLY_HEARD_WINDOW)
         };
-        let mut silent: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(is_silent).collect();
+        let mut silent: Vec<NodeId> = cx.live_set.responsive_ids.iter().copied().filter(is_silent).collect();
         self.rng.shuffle(&mut silent);
-        silent.truncate(PING_SWEEP_PEERS_MAX);
+        silent.truncate(SILENT_PEERS_PER_SCAN_MAX);
         for id in silent {
             self.start_ping_check(cx.now, id, out);
         }
@@ -136,16 +136,17 @@ impl Reachability {
 
     /// Handles a report that arrived indirectly. In direct mode this suggests a broken path if `id` has also been
     /// silent. A host that was never heard may be fake, and stays watched.
-    pub fn handle_indirect_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
+    pub fn handle_relayed_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_direct_mode = cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS;
-        let had_contact = cx.last_heard(id).is_some();
-        if is_direct_mode && had_contact && !self.is_unresponsive(id) && cx.is_silent_for(id, SILENCE_THRESHOLD_MIN) {
-            self.check_one_way_path(cx, id, out);
+        let was_ever_heard = cx.last_heard(id).is_some();
+        if is_direct_mode && was_ever_heard && !self.is_unresponsive(id) && cx.is_silent_for(id, SILENCE_THRESHOLD_MIN)
+        {
+            self.check_peer_hears_us(cx, id, out);
         }
     }
 
     /// Checks a live peer that may not hear us. If it is unreachable, we need another watcher.
-    pub fn check_one_way_path(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
+    pub fn check_peer_hears_us(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
         if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {
             self.start_ping_check(cx.now, id, out);
@@ -158,14 +159,14 @@ impl Reachability {
         if !self.is_unresponsive(id) {
             self.active_ping_checks.insert(id, (now.after(CHECK_PING_INTERVAL), PINGS_PER_CHECK - 1));
         }
-        self.record_unanswered(id, now.after(PING_TIMEOUT));
+        self.record_missing_reply(id, now.after(PING_TIMEOUT));
         self.ping(id, out);
     }
 
     /// Handles a datagram from `id`, which need not be a response, and rechecks the path.
     pub fn handle_datagram(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
-        self.record_alive(cx, id, cx.now, out);
-        if self.unreachable.get(&id).is_some_and(|pinged_at| cx.now.since(*pinged_at) >= RECHECK_INTERVAL) {
+        self.record_peer_alive(cx, id, cx.now, out);
+        if self.unreachable.get(&id).is_some_and(|pinged_at| cx.now.since(*pinged_at) >= UNREACHABLE_RECHECK_INTERVAL) {
             self.ping_unreachable(cx.now, id, out);
         }
     }
@@ -243,11 +244,11 @@ mod tests {
     fn live_peer_that_ignores_pings_is_marked_unreachable() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
-        reachability.record_unanswered(id, fixture.now);
-        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
+        reachability.record_missing_reply(id, fixture.now);
+        reachability.record_peer_alive(&fixture.context(), id, fixture.now, &mut out);
         assert!(!reachability.is_unreachable(id), "a record older than the ping is no evidence");
         fixture.advance_millis(5);
-        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
+        reachability.record_peer_alive(&fixture.context(), id, fixture.now, &mut out);
         assert!(reachability.is_unreachable(id) && out.contains(&Effect::InvalidateLiveSet));
     }
 
@@ -271,20 +272,20 @@ mod tests {
     fn reply_restores_reachability() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
-        reachability.record_unanswered(id, fixture.now);
+        reachability.record_missing_reply(id, fixture.now);
         fixture.advance_millis(5);
-        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
+        reachability.record_peer_alive(&fixture.context(), id, fixture.now, &mut out);
         assert!(reachability.record_reply(id));
-        assert!(reachability.is_all_reachable() && !reachability.is_unresponsive(id));
+        assert!(reachability.are_all_peers_reachable() && !reachability.is_unresponsive(id));
     }
 
     #[test]
     fn first_unreachable_peer_triggers_pings_to_silent_peers() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(6), reachability(), Effects::new());
-        reachability.record_unanswered(fixture.id(2), fixture.now);
+        reachability.record_missing_reply(fixture.id(2), fixture.now);
         fixture.advance_millis(1_500);
-        fixture.receive_from(3);
-        reachability.record_alive(&fixture.context(), fixture.id(2), fixture.now, &mut out);
+        fixture.mark_host_as_heard(3);
+        reachability.record_peer_alive(&fixture.context(), fixture.id(2), fixture.now, &mut out);
         let mut pinged_ids = recipients(&out, is_ping);
         pinged_ids.sort_unstable();
         pinged_ids.dedup();
@@ -292,16 +293,16 @@ mod tests {
         // A second unreachable peer does not repeat the sweep.
         out.clear();
         fixture.advance_millis(1_010);
-        reachability.record_alive(&fixture.context(), fixture.id(4), fixture.now, &mut out);
+        reachability.record_peer_alive(&fixture.context(), fixture.id(4), fixture.now, &mut out);
         assert!(reachability.is_unreachable(fixture.id(4)) && recipients(&out, is_ping).is_empty());
     }
 
     #[test]
-    fn one_way_path_check_times_out_after_one_second() {
+    fn peer_is_unreachable_one_second_after_unanswered_ping() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(1);
-        reachability.check_one_way_path(&fixture.context(), id, &mut out);
-        reachability.check_one_way_path(&fixture.context(), id, &mut out);
+        reachability.check_peer_hears_us(&fixture.context(), id, &mut out);
+        reachability.check_peer_hears_us(&fixture.context(), id, &mut out);
         assert_eq!(recipients(&out, is_ping), [id], "only one check is started");
         fixture.advance_millis(999);
         fixture.publish_report(1);
@@ -317,7 +318,7 @@ mod tests {
     fn peer_without_new_reports_is_not_marked_unreachable() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(1);
-        reachability.check_one_way_path(&fixture.context(), id, &mut out);
+        reachability.check_peer_hears_us(&fixture.context(), id, &mut out);
         for _ in 0..50 {
             fixture.advance_millis(100);
             reachability.tick(&fixture.context(), &mut out);
@@ -329,8 +330,8 @@ mod tests {
     #[test]
     fn unknown_and_local_hosts_get_no_reachability_check() {
         let (fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
-        reachability.check_one_way_path(&fixture.context(), NodeId::from_bytes([7; 6]), &mut out);
-        reachability.check_one_way_path(&fixture.context(), fixture.id(0), &mut out);
+        reachability.check_peer_hears_us(&fixture.context(), NodeId::from_bytes([7; 6]), &mut out);
+        reachability.check_peer_hears_us(&fixture.context(), fixture.id(0), &mut out);
         assert_eq!((out, reachability.deadline()), (Effects::new(), None));
     }
 
@@ -338,25 +339,25 @@ mod tests {
     fn relayed_report_of_silent_peer_starts_reachability_check() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         fixture.advance_millis(25_000);
-        reachability.handle_indirect_report(&fixture.context(), fixture.id(2), &mut out);
+        reachability.handle_relayed_report(&fixture.context(), fixture.id(2), &mut out);
         assert_eq!(out, []);
         fixture.advance_millis(1);
-        reachability.handle_indirect_report(&fixture.context(), fixture.id(2), &mut out);
+        reachability.handle_relayed_report(&fixture.context(), fixture.id(2), &mut out);
         assert_eq!(recipients(&out, is_ping).len(), 1);
         // With groups, indirect delivery is normal.
         out.clear();
         fixture.live_set.prefix_bits = 3;
-        reachability.handle_indirect_report(&fixture.context(), fixture.id(3), &mut out);
+        reachability.handle_relayed_report(&fixture.context(), fixture.id(3), &mut out);
         assert_eq!(out, []);
     }
 
     #[test]
-    fn unreachable_peer_is_pinged_periodically_and_on_contact() {
+    fn unreachable_peer_is_pinged_periodically_and_when_heard() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
-        reachability.record_unanswered(id, fixture.now);
+        reachability.record_missing_reply(id, fixture.now);
         fixture.advance_millis(1);
-        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
+        reachability.record_peer_alive(&fixture.context(), id, fixture.now, &mut out);
         let mut pings = Vec::new();
         for second in 1..=12 {
             out.clear();

@@ -21,8 +21,8 @@ const PING_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in direct mode, and
 /// otherwise relays, neighbours and watchers.
-const CONTACT_AGE_PERCENT_OF_INTERVAL: u32 = 125;
-const RECENT_CONTACT_WINDOW_MIN: Duration = Duration::from_secs(5);
+const LAST_HEARD_MAX_INTERVAL_PERCENT: u32 = 125;
+const RECENTLY_HEARD_WINDOW_MIN: Duration = Duration::from_secs(5);
 
 /// Rate limit for checks. Suspicions above the limit are accepted unchecked.
 const CHECKS_BURST: u32 = 32;
@@ -35,7 +35,7 @@ const CHECK_LIFETIME: Duration = Duration::from_secs(10);
 const DUPLICATE_SUSPICION_WINDOW: Duration = Duration::from_millis(500);
 
 /// Maximum accusers corrected per suspect. Only forgery or a fragmented network yields more accusers than watchers.
-const ACCUSERS_MAX: usize = 16;
+const SUSPECTING_HOSTS_MAX: usize = 16;
 
 /// Rate limit for reacting to stale suspicions, which any member can replay.
 const STALE_SUSPICION_BURST: u32 = 4;
@@ -54,7 +54,7 @@ pub(crate) struct SuspicionChecks {
 #[derive(Clone, Debug)]
 struct SuspicionCheck {
     /// The accusers, possibly including us, and whether each has been sent the refutation.
-    accusers: BTreeMap<NodeId, bool>,
+    suspecting_hosts: BTreeMap<NodeId, bool>,
     /// When the suspicion was raised, according to its first copy.
     raised_at: Timestamp,
     pings_sent: u8,
@@ -68,7 +68,7 @@ impl SuspicionCheck {
     fn new(now: Timestamp, raised_at: Timestamp) -> Self {
         let expires_at = now.after(CHECK_LIFETIME);
         Self {
-            accusers: BTreeMap::new(),
+            suspecting_hosts: BTreeMap::new(),
             raised_at,
             pings_sent: 0,
             next_ping_at: now,
@@ -105,15 +105,15 @@ impl SuspicionChecks {
     }
 
     /// Whether `host` was heard recently enough to be presumed reachable.
-    fn is_reachable(cx: &GossipContext, host: &Host) -> bool {
+    fn was_recently_heard(cx: &GossipContext, host: &Host) -> bool {
         let interval = cx.live_set.expiry(host).interval;
-        let contact_window = (interval * CONTACT_AGE_PERCENT_OF_INTERVAL / 100).max(RECENT_CONTACT_WINDOW_MIN);
-        host.last_heard.is_some_and(|last_heard| cx.now.since(last_heard) <= contact_window)
+        let recently_heard_window = (interval * LAST_HEARD_MAX_INTERVAL_PERCENT / 100).max(RECENTLY_HEARD_WINDOW_MIN);
+        host.last_heard.is_some_and(|last_heard| cx.now.since(last_heard) <= recently_heard_window)
     }
 
     /// Whether this host can verify a suspicion of `id` directly.
     pub fn can_verify_suspicion(&self, cx: &GossipContext, id: NodeId) -> bool {
-        cx.roster.get(id).is_some_and(|host| Self::is_reachable(cx, host))
+        cx.roster.get(id).is_some_and(|host| Self::was_recently_heard(cx, host))
             && self.rate_limit.next_token_time() <= cx.now
     }
 
@@ -127,19 +127,19 @@ impl SuspicionChecks {
         if accuser == cx.local_id {
             return;
         }
-        let is_reachable = Self::is_reachable(cx, host);
+        let was_recently_heard = Self::was_recently_heard(cx, host);
         let (is_alive, is_refuted) = (host.last_heard > Some(raised_at), !host.has_unrefuted_suspicion());
         let is_new =
             self.checks.get(&id).is_none_or(|check| raised_at > check.raised_at.after(DUPLICATE_SUSPICION_WINDOW));
-        if is_new && !(is_reachable && self.rate_limit.try_take(cx.now)) {
+        if is_new && !(was_recently_heard && self.rate_limit.try_take(cx.now)) {
             return;
         }
         if is_new {
             self.checks.insert(id, SuspicionCheck::new(cx.now, raised_at));
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
-        if check.accusers.len() < ACCUSERS_MAX {
-            check.accusers.entry(accuser).or_insert(false);
+        if check.suspecting_hosts.len() < SUSPECTING_HOSTS_MAX {
+            check.suspecting_hosts.entry(accuser).or_insert(false);
         }
         if is_refuted {
             self.forward_refutation(cx, id, out);
@@ -155,7 +155,8 @@ impl SuspicionChecks {
         if cx.roster.active_suspicion(id).is_some() || !self.stale_suspicion_rate_limit.try_take(cx.now) {
             return;
         }
-        let (before, after) = cx.live_set.ring.split_at(cx.live_set.ring.partition_point(|other| *other <= id));
+        let (before, after) =
+            cx.live_set.responsive_ids.split_at(cx.live_set.responsive_ids.partition_point(|other| *other <= id));
         let others = after.iter().chain(before).copied().filter(|other| ![id, cx.local_id].contains(other));
         if let Some(watcher) = self.rng.choose(&others.take(WATCHERS_PER_HOST).collect::<Vec<_>>()) {
             let records = cx.roster.report_of(cx.now, id).into_iter().collect();
@@ -164,14 +165,14 @@ impl SuspicionChecks {
     }
 
     /// Takes a token for renewing a stale suspicion.
-    pub fn try_take_renewal_token(&mut self, now: Timestamp) -> bool {
+    pub fn allow_suspicion_renewal(&mut self, now: Timestamp) -> bool {
         self.stale_suspicion_rate_limit.try_take(now)
     }
 
     /// Records our own suspicion, so that `id` is notified if it is heard again.
     pub fn record_local_suspicion(&mut self, cx: &GossipContext, id: NodeId) {
         let check = self.checks.entry(id).or_insert_with(|| SuspicionCheck::new(cx.now, cx.now));
-        check.accusers.insert(cx.local_id, false);
+        check.suspecting_hosts.insert(cx.local_id, false);
         check.pings_sent = PINGS_PER_CHECK;
         self.update_deadline();
     }
@@ -181,12 +182,12 @@ impl SuspicionChecks {
             self.deadline = None;
             return;
         }
-        let retention = (cx.live_set.median_interval * CONTACT_AGE_PERCENT_OF_INTERVAL / 100).max(CHECK_LIFETIME);
+        let retention = (cx.live_set.median_interval * LAST_HEARD_MAX_INTERVAL_PERCENT / 100).max(CHECK_LIFETIME);
         let expired: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();
         for id in expired {
-            let accused = cx.roster.get(id).filter(|host| host.has_unrefuted_suspicion());
-            let expires_at = accused.and_then(|host| host.last_heard).map(|last_heard| last_heard.after(retention));
+            let suspect = cx.roster.get(id).filter(|host| host.has_unrefuted_suspicion());
+            let expires_at = suspect.and_then(|host| host.last_heard).map(|last_heard| last_heard.after(retention));
             match expires_at.filter(|expires_at| *expires_at > cx.now).zip(self.checks.get_mut(&id)) {
                 Some((expires_at, check)) => check.expires_at = expires_at,
                 None => {
@@ -231,7 +232,7 @@ impl SuspicionChecks {
             return;
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
-        if check.accusers.remove(&cx.local_id).is_some() {
+        if check.suspecting_hosts.remove(&cx.local_id).is_some() {
             retract_suspicion(cx, id, out);
         }
         if check.is_suspect_notified {
@@ -242,7 +243,8 @@ impl SuspicionChecks {
     fn forward_refutation(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
         check.is_suspect_notified = true;
-        for (accuser, is_notified) in check.accusers.iter_mut().filter(|(accuser, _)| **accuser != cx.local_id) {
+        for (accuser, is_notified) in check.suspecting_hosts.iter_mut().filter(|(accuser, _)| **accuser != cx.local_id)
+        {
             if !std::mem::replace(is_notified, true) {
                 let records = cx.roster.latest_records(cx.now, id);
                 out.push(Effect::Send(Destination::Member(*accuser), Message::Bundle { records }));
@@ -255,8 +257,8 @@ impl SuspicionChecks {
 /// its report.
 fn retract_suspicion(cx: &GossipContext, id: NodeId, out: &mut Effects) {
     let Some(host) = cx.roster.get(id) else { return };
-    let has_direct_contact = host.last_heard > host.suspicion.as_ref().map(|stored| stored.created_at);
-    if let Some(report) = host.report.as_ref().filter(|_| !has_direct_contact) {
+    let was_heard_directly = host.last_heard > host.suspicion.as_ref().map(|stored| stored.created_at);
+    if let Some(report) = host.report.as_ref().filter(|_| !was_heard_directly) {
         out.push(Effect::Broadcast(Record::Report(report.record.clone())));
     }
 }
@@ -281,7 +283,7 @@ mod tests {
         matches!(message, Message::Ping { .. })
     }
 
-    fn is_bundle(message: &Message) -> bool {
+    fn is_record_batch(message: &Message) -> bool {
         matches!(message, Message::Bundle { .. })
     }
 
@@ -317,19 +319,19 @@ mod tests {
         let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         fixture.advance_millis(1);
-        fixture.receive_from(2);
+        fixture.mark_host_as_heard(2);
         suspicions.handle_datagram(&fixture.context(), id, &mut out);
         suspicions.handle_datagram(&fixture.context(), id, &mut out);
-        assert_eq!(recipients(&out, is_bundle), [id], "once");
+        assert_eq!(recipients(&out, is_record_batch), [id], "once");
         out.clear();
         fixture.advance_millis(1);
         fixture.publish_report(2);
         suspicions.handle_new_record(&fixture.context(), id, &mut out);
-        assert_eq!(recipients(&out, is_bundle), [fixture.id(1)]);
+        assert_eq!(recipients(&out, is_record_batch), [fixture.id(1)]);
     }
 
     #[test]
-    fn suspecting_host_broadcasts_relayed_refutation() {
+    fn host_broadcasts_report_that_disproves_its_suspicion() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
@@ -343,14 +345,14 @@ mod tests {
     }
 
     #[test]
-    fn contact_with_suspect_is_discarded_without_refutation() {
+    fn datagram_from_suspect_is_forgotten_unless_it_refutes() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
         let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         fixture.advance_millis(1);
-        fixture.receive_from(2);
+        fixture.mark_host_as_heard(2);
         suspicions.handle_datagram(&fixture.context(), id, &mut out);
         let mut elapsed_secs = 0;
         while !out.contains(&Effect::ExpireContact(id)) {
@@ -364,11 +366,11 @@ mod tests {
     }
 
     #[test]
-    fn stale_suspicion_updates_are_rate_limited() {
+    fn responses_to_outdated_suspicions_are_rate_limited() {
         let fixture = Fixture::new(9);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         (0..100).for_each(|_| suspicions.send_report_to_watcher(&fixture.context(), fixture.id(2), &mut out));
-        let (notified, watchers) = (recipients(&out, is_bundle), [3, 4, 5].map(|host| fixture.id(host)));
+        let (notified, watchers) = (recipients(&out, is_record_batch), [3, 4, 5].map(|host| fixture.id(host)));
         assert!(notified.len() == 4 && notified.iter().all(|id| watchers.contains(id)), "{out:?}");
     }
 

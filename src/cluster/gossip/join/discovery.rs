@@ -23,14 +23,14 @@ const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Healing waits up to T divided by this for another event to wake the process.
-const HEAL_SLACK_INTERVAL_DIVISOR: u32 = 20;
+const PARTITION_HEAL_SLACK_DIVISOR: u32 = 20;
 
 /// Discovery timers and isolation state.
 #[derive(Clone, Debug)]
 pub(crate) struct Discovery {
     seeds: Seeds,
     /// Addresses that recently responded. They get no further hello for [`HELLO_INTERVAL`].
-    recent_welcomes: BTreeMap<SocketAddr, Timestamp>,
+    hello_reply_times: BTreeMap<SocketAddr, Timestamp>,
     next_hello_at: Timestamp,
     next_partition_heal_time: Timestamp,
     partition_heal_round: u64,
@@ -44,7 +44,7 @@ impl Discovery {
     pub fn new(now: Timestamp, interval: Duration) -> Self {
         Self {
             seeds: Seeds::new(now),
-            recent_welcomes: BTreeMap::new(),
+            hello_reply_times: BTreeMap::new(),
             next_hello_at: now,
             next_partition_heal_time: now.after(interval),
             partition_heal_round: 0,
@@ -76,7 +76,7 @@ impl Discovery {
         } else {
             self.next_hello_at
         };
-        let heal_deadline = self.next_partition_heal_time.after(cx.settings.interval / HEAL_SLACK_INTERVAL_DIVISOR);
+        let heal_deadline = self.next_partition_heal_time.after(cx.settings.interval / PARTITION_HEAL_SLACK_DIVISOR);
         self.seeds.deadline().into_iter().fold(heal_deadline.min(hello_deadline), Timestamp::min)
     }
 
@@ -94,7 +94,7 @@ impl Discovery {
             self.last_heard = now;
         }
         self.next_hello_at = now;
-        self.seeds.set(seeds);
+        self.seeds.set_addresses(seeds);
     }
 
     /// Restarts the isolation timer after a suspend.
@@ -103,28 +103,28 @@ impl Discovery {
     }
 
     /// Records a datagram from a member. Returns whether this ends isolation.
-    pub fn record_member_contact(&mut self, now: Timestamp) -> bool {
+    pub fn record_heard_from_member(&mut self, now: Timestamp) -> bool {
         (self.last_heard, self.has_heard_member) = (now, true);
         std::mem::replace(&mut self.isolated, false)
     }
 
     /// Records a welcome from `address`.
-    pub fn record_welcome(&mut self, address: SocketAddr) {
-        self.seeds.record_welcome(address);
+    pub fn record_hello_reply(&mut self, address: SocketAddr) {
+        self.seeds.record_hello_reply(address);
     }
 
     /// Briefly suppresses hellos to a peer that is already syncing with us.
     pub fn suppress_hellos(&mut self, now: Timestamp, address: SocketAddr) {
-        self.recent_welcomes.retain(|_, received_at| now.since(*received_at) < HELLO_INTERVAL);
-        self.recent_welcomes.insert(address, now);
+        self.hello_reply_times.retain(|_, received_at| now.since(*received_at) < HELLO_INTERVAL);
+        self.hello_reply_times.insert(address, now);
     }
 
     /// Updates the isolation state. Returns whether isolation has just begun.
     pub fn detect_isolation(&mut self, cx: &GossipContext, out: &mut Effects) -> bool {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
         let isolated = has_known_addresses && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
-        let has_begun = isolated && !self.isolated;
-        if has_begun {
+        let has_become_isolated = isolated && !self.isolated;
+        if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
             // Peers may be rejecting us because another host used up our counters. Keep the session if we never had
             // peers: the first one may be about to respond to it.
@@ -133,7 +133,7 @@ impl Discovery {
             }
         }
         self.isolated = isolated;
-        has_begun
+        has_become_isolated
     }
 
     /// Sends the hellos that are due. `absent_hosts` may have returned.
@@ -175,7 +175,7 @@ impl Discovery {
     ) {
         self.seeds.start_contacting_seeds(cx.now, rng);
         let mut addresses: Vec<SocketAddr> = self.seeds.responsive().collect();
-        addresses.extend(absent_hosts.address_at(rng.below(absent_hosts.len())));
+        addresses.extend(absent_hosts.absent_address_at_index(rng.below(absent_hosts.len())));
         let random_id = cx.roster.iter().nth(rng.below(cx.roster.len())).map(|(id, _)| id);
         addresses.extend(random_id.filter(|id| *id != cx.local_id).and_then(|id| cx.roster.socket_of(id)));
         addresses.dedup();
@@ -184,7 +184,7 @@ impl Discovery {
 
     /// Sends a hello unless the address has just responded.
     fn send_hello(&self, now: Timestamp, address: SocketAddr, out: &mut Effects) {
-        if self.recent_welcomes.get(&address).is_none_or(|received_at| now.since(*received_at) >= HELLO_INTERVAL) {
+        if self.hello_reply_times.get(&address).is_none_or(|received_at| now.since(*received_at) >= HELLO_INTERVAL) {
             out.push(Effect::SendHello(address));
         }
     }
@@ -205,7 +205,7 @@ impl Discovery {
         let absent_address = if use_most_recent {
             absent_hosts.most_recently_absent_address()
         } else {
-            absent_hosts.address_at(rng.below(absent_hosts.len()))
+            absent_hosts.absent_address_at_index(rng.below(absent_hosts.len()))
         };
         let seed = rng.choose(&absent_seeds).copied();
         out.extend(seed.into_iter().chain(absent_address).map(Effect::SendHello));
@@ -279,7 +279,7 @@ mod tests {
     fn host_is_isolated_after_ten_seconds_without_traffic() {
         let mut fixture = Fixture::new(2);
         let (mut discovery, mut out) = (Discovery::new(fixture.now, HOUR), Effects::new());
-        assert!(!discovery.record_member_contact(fixture.now));
+        assert!(!discovery.record_heard_from_member(fixture.now));
         fixture.advance_millis(9_999);
         discovery.detect_isolation(&fixture.context(), &mut out);
         assert_eq!((&out[..], discovery.is_isolated()), (&[][..], false));
@@ -287,7 +287,7 @@ mod tests {
         discovery.detect_isolation(&fixture.context(), &mut out);
         discovery.detect_isolation(&fixture.context(), &mut out);
         assert_eq!(out, [Effect::LogEvent(Event::Isolated), Effect::SessionAtRisk]);
-        assert!(discovery.is_isolated() && discovery.record_member_contact(fixture.now) && !discovery.is_isolated());
+        assert!(discovery.is_isolated() && discovery.record_heard_from_member(fixture.now) && !discovery.is_isolated());
     }
 
     #[test]
@@ -298,7 +298,7 @@ mod tests {
         discovery.set_seeds(vec![live_seed, seed()], fixture.now);
         let mut out = Effects::new();
         for _ in 0..100 {
-            discovery.record_member_contact(fixture.now);
+            discovery.record_heard_from_member(fixture.now);
             discovery.tick(&fixture.context(), &mut SeededRng::new(1), &Reconnector::new(fixture.now), &mut out);
             fixture.advance_millis(1_000);
         }

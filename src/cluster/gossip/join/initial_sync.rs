@@ -43,7 +43,7 @@ pub(crate) struct InitialSync {
     ended_at: Timestamp,
     discovered_hosts: Vec<NodeId>,
     /// Peers that were sent our metadata since the last unproductive round.
-    peers_sent_local_metadata: BTreeSet<NodeId>,
+    peers_with_our_metadata: BTreeSet<NodeId>,
     /// Requests delayed by [`REQUEST_DELAY`].
     delayed_requests: VecDeque<(Timestamp, Destination, Message)>,
 }
@@ -87,7 +87,7 @@ impl InitialSync {
             progress: Some(SyncProgress::new(now)),
             ended_at: now,
             discovered_hosts: Vec::new(),
-            peers_sent_local_metadata: BTreeSet::new(),
+            peers_with_our_metadata: BTreeSet::new(),
             delayed_requests: VecDeque::new(),
         }
     }
@@ -110,7 +110,7 @@ impl InitialSync {
     pub fn finish(&mut self, now: Timestamp) {
         (self.progress, self.ended_at) = (None, now);
         self.discovered_hosts.clear();
-        self.peers_sent_local_metadata.clear();
+        self.peers_with_our_metadata.clear();
     }
 
     /// Whether `record_ref` is a metadata record that arrived during the initial sync, as in a cluster-wide start.
@@ -149,7 +149,7 @@ impl InitialSync {
         (progress.next_round_at, progress.requested_buckets) = (cx.now.after(ROUND_INTERVAL), 0);
         if !std::mem::take(&mut progress.round_brought_many_records) {
             // Our metadata may have been lost.
-            self.peers_sent_local_metadata.clear();
+            self.peers_with_our_metadata.clear();
         }
         if cx.live_set.live_ids.iter().all(|id| *id == cx.local_id) {
             return None;
@@ -162,7 +162,7 @@ impl InitialSync {
     /// Sends our digest to a few peers, favouring recently discovered ones.
     pub fn send_digests(&mut self, cx: &GossipContext, rng: &mut SeededRng, out: &mut Effects) {
         let hash = table_digest(cx);
-        for peer in self.pick_peers(cx, rng) {
+        for peer in self.choose_sync_peers(cx, rng) {
             self.schedule_request(cx, Destination::Member(peer), Message::CardHash { hash, confirm: true }, out);
         }
     }
@@ -176,7 +176,7 @@ impl InitialSync {
         out: &mut Effects,
     ) {
         let was_sent_local_metadata = match destination {
-            Destination::Member(id) => !self.peers_sent_local_metadata.insert(id),
+            Destination::Member(id) => !self.peers_with_our_metadata.insert(id),
             Destination::Stranger { .. } => false,
         };
         if !was_sent_local_metadata {
@@ -211,13 +211,13 @@ impl InitialSync {
         // After a partition, `responder` may be the only peer that has the missing metadata records.
         let responder_index = rng.below(requests.len());
         for (index, request) in requests.into_iter().enumerate() {
-            let contact = match request {
+            let target_peer = match request {
                 Message::AskCards { from, to, .. } if should_distribute && index != responder_index => {
-                    contacts::pick_contact_in_id_range(cx, rng, from, to)
+                    contacts::random_direct_peer_in_id_range(cx, rng, from, to)
                 }
                 _ => None,
             };
-            let destination = contact.map_or(responder, Destination::Member);
+            let destination = target_peer.map_or(responder, Destination::Member);
             if self.is_joining() {
                 self.schedule_request(cx, destination, request, out);
             } else {
@@ -227,7 +227,7 @@ impl InitialSync {
     }
 
     /// Picks distinct peers, half of them near recently discovered hosts, preferring contacts.
-    fn pick_peers(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<NodeId> {
+    fn choose_sync_peers(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<NodeId> {
         let mut peers = Vec::with_capacity(PEERS_PER_ROUND);
         for attempt in 0..4 * PEERS_PER_ROUND {
             let candidates = if attempt % 2 == 0 && !self.discovered_hosts.is_empty() {
@@ -238,8 +238,8 @@ impl InitialSync {
             let Some(random_id) = rng.choose(candidates).copied() else { break };
             // Our own group must learn of us, because other hosts fetch our metadata from it.
             let target_id = if attempt == 0 { cx.local_id } else { random_id };
-            let id =
-                contacts::pick_contact_in_group(cx, rng, target_id, |id| !peers.contains(&id)).unwrap_or(random_id);
+            let id = contacts::random_direct_peer_in_group(cx, rng, target_id, |id| !peers.contains(&id))
+                .unwrap_or(random_id);
             if id != cx.local_id && !peers.contains(&id) && cx.live_set.is_live(id) {
                 peers.push(id);
             }
@@ -266,9 +266,9 @@ impl InitialSync {
 
     /// Brings the next round forward after a response with many new metadata records.
     pub fn expedite_next_round(&mut self, now: Timestamp) {
-        let soon = now.after(FAST_ROUND_INTERVAL);
-        if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next_round_at > soon) {
-            (progress.next_round_at, progress.round_brought_many_records) = (soon, true);
+        let expedited_round_at = now.after(FAST_ROUND_INTERVAL);
+        if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next_round_at > expedited_round_at) {
+            (progress.next_round_at, progress.round_brought_many_records) = (expedited_round_at, true);
             progress.rounds_left = (progress.rounds_left + 1).min(ROUNDS_MAX);
         }
     }

@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(900);
 const ABSENCE_TO_RETRY_DELAY_RATIO: u32 = 4_000;
 
 /// How often a host rechecks whether it is responsible for the retries.
-const RETRY_DUTY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_ASSIGNMENT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Overall rate limit. If many hosts are absent, each is retried less often.
 const HELLOS_BURST: u32 = 10;
@@ -95,7 +95,7 @@ impl Reconnector {
     }
 
     /// The absent address at `index`.
-    pub fn address_at(&self, index: usize) -> Option<SocketAddr> {
+    pub fn absent_address_at_index(&self, index: usize) -> Option<SocketAddr> {
         self.absent_hosts.keys().nth(index).copied()
     }
 
@@ -131,7 +131,7 @@ impl Reconnector {
                     resume_at = Some(self.rate_limit.next_token_time());
                     break;
                 }
-                None => cx.now.after(delay.max(RETRY_DUTY_CHECK_INTERVAL)),
+                None => cx.now.after(delay.max(RETRY_ASSIGNMENT_CHECK_INTERVAL)),
             };
             if let Some(absent) = self.absent_hosts.get_mut(&address) {
                 absent.next_retry_at = next_retry_at;
@@ -156,7 +156,7 @@ impl Reconnector {
 /// Our position among the peers responsible for `absent`, if any. Only peers that were present when it disappeared can
 /// remember it.
 fn position_among_retrying_peers(cx: &GossipContext, absent: AbsentHost) -> Option<usize> {
-    let ring = &cx.live_set.ring;
+    let ring = &cx.live_set.responsive_ids;
     let first = ring.partition_point(|id| *id < absent.id);
     let successors = ring[first..].iter().chain(&ring[..first]).copied();
     let knew_host = |id: &NodeId| {
@@ -178,7 +178,7 @@ mod tests {
     /// disappears.
     fn collect_hello_times(mut fixture: Fixture, absent_index: usize, seconds: u64) -> Vec<u128> {
         let (start, mut reconnect) = (fixture.now, Reconnector::new(fixture.now));
-        fixture.live_set.ring.remove(absent_index);
+        fixture.live_set.responsive_ids.remove(absent_index);
         reconnect.mark_absent(fixture.now, fixture.id(absent_index), address(9));
         let mut hello_times = Vec::new();
         while let Some(deadline) = reconnect.deadline().filter(|deadline| deadline.since(start).as_secs() < seconds) {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn two_ring_successors_take_turns_retrying_absent_host() {
+    fn only_two_peers_send_alternating_hellos_to_absent_host() {
         assert_eq!(collect_hello_times(Fixture::new(6), 5, 3), [0, 900, 1_800, 2_700]);
         assert_eq!(collect_hello_times(Fixture::new(6), 4, 3), [450, 1_350, 2_250]);
         assert_eq!(collect_hello_times(Fixture::new(6), 3, 30), []);
@@ -202,7 +202,7 @@ mod tests {
         let mut fixture = Fixture::new(3);
         let mut reconnect = Reconnector::new(fixture.now);
         reconnect.mark_absent(fixture.now, fixture.id(2), address(9));
-        fixture.live_set.ring.pop();
+        fixture.live_set.responsive_ids.pop();
         fixture.advance_millis(4_000_000);
         reconnect.tick(&fixture.context(), &mut Effects::new());
         assert_eq!(reconnect.deadline(), Some(fixture.now.after(Duration::from_secs(1))));
@@ -215,7 +215,7 @@ mod tests {
         for host in 0..50 {
             reconnect.mark_absent(fixture.now, fixture.id(1), address(host));
         }
-        fixture.live_set.ring.pop();
+        fixture.live_set.responsive_ids.pop();
         let mut hellos = Vec::new();
         while fixture.now.since(start) < Duration::from_secs(2) {
             reconnect.tick(&fixture.context(), &mut hellos);

@@ -28,7 +28,7 @@ pub(crate) struct Seeds {
     /// Seeds that have ever responded.
     responsive: BTreeSet<SocketAddr>,
     /// Seeds remaining in the current sweep.
-    remaining: Vec<SocketAddr>,
+    uncontacted_seeds: Vec<SocketAddr>,
     deadline: Option<Timestamp>,
     rate_limit: TokenBucket,
 }
@@ -38,7 +38,7 @@ impl Seeds {
         Self {
             addresses: Vec::new(),
             responsive: BTreeSet::new(),
-            remaining: Vec::new(),
+            uncontacted_seeds: Vec::new(),
             deadline: None,
             rate_limit: TokenBucket::new(now, HELLOS_BURST, HELLOS_REFILL_INTERVAL),
         }
@@ -49,14 +49,14 @@ impl Seeds {
     }
 
     /// Replaces the list.
-    pub fn set(&mut self, seeds: Vec<SocketAddr>) {
+    pub fn set_addresses(&mut self, seeds: Vec<SocketAddr>) {
         self.responsive.retain(|seed| seeds.contains(seed));
-        (self.remaining, self.deadline) = (Vec::new(), None);
+        (self.uncontacted_seeds, self.deadline) = (Vec::new(), None);
         self.addresses = seeds;
     }
 
     /// Records a welcome from `address`.
-    pub fn record_welcome(&mut self, address: SocketAddr) {
+    pub fn record_hello_reply(&mut self, address: SocketAddr) {
         if self.addresses.contains(&address) {
             self.responsive.insert(address);
         }
@@ -69,10 +69,11 @@ impl Seeds {
 
     /// Starts a sweep of the unresponsive seeds unless one is running.
     pub fn start_contacting_seeds(&mut self, now: Timestamp, rng: &mut SeededRng) {
-        if self.remaining.is_empty() {
-            self.remaining = self.addresses.iter().copied().filter(|seed| !self.responsive.contains(seed)).collect();
-            rng.shuffle(&mut self.remaining);
-            self.deadline = Some(now).filter(|_| !self.remaining.is_empty());
+        if self.uncontacted_seeds.is_empty() {
+            self.uncontacted_seeds =
+                self.addresses.iter().copied().filter(|seed| !self.responsive.contains(seed)).collect();
+            rng.shuffle(&mut self.uncontacted_seeds);
+            self.deadline = Some(now).filter(|_| !self.uncontacted_seeds.is_empty());
         }
     }
 
@@ -87,11 +88,11 @@ impl Seeds {
             return Vec::new();
         }
         let mut batch = Vec::new();
-        while batch.len() < SEEDS_PER_BATCH && !self.remaining.is_empty() && self.rate_limit.try_take(now) {
-            batch.extend(self.remaining.pop());
+        while batch.len() < SEEDS_PER_BATCH && !self.uncontacted_seeds.is_empty() && self.rate_limit.try_take(now) {
+            batch.extend(self.uncontacted_seeds.pop());
         }
         let next_batch_at = if batch.len() < SEEDS_PER_BATCH { self.rate_limit.next_token_time() } else { now };
-        self.deadline = (!self.remaining.is_empty()).then(|| next_batch_at.max(now.after(BATCH_INTERVAL)));
+        self.deadline = (!self.uncontacted_seeds.is_empty()).then(|| next_batch_at.max(now.after(BATCH_INTERVAL)));
         batch
     }
 }
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn all_300_seeds_are_contacted_within_two_seconds() {
         let mut list = Seeds::new(at_millis(0));
-        list.set(seeds(300));
+        list.set_addresses(seeds(300));
         let contacted = contact_all_seeds(&mut list, 0);
         let distinct: BTreeSet<SocketAddr> = contacted.iter().map(|(_, seed)| *seed).collect();
         assert_eq!((contacted.len(), distinct.len()), (300, 300));
@@ -147,15 +148,15 @@ mod tests {
     }
 
     #[test]
-    fn short_seed_list_is_one_batch_that_omits_responsive_seeds() {
+    fn up_to_16_unanswered_seeds_are_contacted_at_once() {
         let mut list = Seeds::new(at_millis(0));
-        list.set(seeds(16));
+        list.set_addresses(seeds(16));
         assert!(contact_all_seeds(&mut list, 0).iter().all(|(millis, _)| *millis == 0));
-        list.record_welcome(seeds(16)[3]);
-        list.record_welcome(seeds(17)[16]);
+        list.record_hello_reply(seeds(16)[3]);
+        list.record_hello_reply(seeds(17)[16]);
         assert_eq!(list.responsive().collect::<Vec<_>>(), [seeds(16)[3]]);
         assert_eq!(contact_all_seeds(&mut list, 5_000).len(), 15);
-        list.set(seeds(2));
+        list.set_addresses(seeds(2));
         assert_eq!((list.responsive().count(), list.addresses().len(), list.deadline()), (0, 2, None));
     }
 }

@@ -10,7 +10,7 @@ use crate::cluster::gossip::broadcast::outbox::Outbox;
 use crate::cluster::gossip::broadcast::relay::{BroadcastSender, Relay};
 use crate::cluster::gossip::broadcast::relay_selector::RelaySelector;
 use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
-use crate::cluster::gossip::diagnostics::Diagnostics;
+use crate::cluster::gossip::diagnostics::ConnectivityTester;
 use crate::cluster::gossip::failure::heartbeat::FailureDetector;
 use crate::cluster::gossip::failure::indirect_probe::IndirectProbes;
 use crate::cluster::gossip::failure::reachability::Reachability;
@@ -36,20 +36,20 @@ pub(super) struct NodeComponents {
     /// Random generator shared by the components that have none.
     pub rng: SeededRng,
     pub local_host: LocalHost,
-    pub verifier: RecordVerifier,
-    pub stale_owners: StaleRecordNotifier,
-    pub detector: FailureDetector,
+    pub record_verifier: RecordVerifier,
+    pub stale_record_notifier: StaleRecordNotifier,
+    pub failure_detector: FailureDetector,
     pub indirect_probes: IndirectProbes,
     pub suspicions: SuspicionChecks,
     pub reachability: Reachability,
     pub relay_selector: RelaySelector,
-    pub reconnect: Reconnector,
+    pub reconnector: Reconnector,
     pub discovery: Discovery,
     pub initial_sync: InitialSync,
-    pub diagnostics: Diagnostics,
+    pub diagnostics: ConnectivityTester,
     pub report_repair: ReportRepair,
-    pub validator: AddressValidator,
-    pub corroboration: HostVerifier,
+    pub address_validator: AddressValidator,
+    pub host_verifier: HostVerifier,
     pub digest_sync: DigestSync,
     pub relay: Relay,
     pub outbox: Outbox,
@@ -60,26 +60,26 @@ impl NodeComponents {
         let mut rng = SeededRng::new(seed);
         // Separate generators keep these components from disturbing each other's random sequences.
         let mut fork_rng = || SeededRng::new(rng.next_u64());
-        let (detector, suspicions, reachability) =
+        let (failure_detector, suspicions, reachability) =
             (FailureDetector::new(fork_rng()), SuspicionChecks::new(now, fork_rng()), Reachability::new(fork_rng()));
         let relay_selector = RelaySelector::new(&mut rng);
         Self {
             rng,
             local_host,
-            verifier: RecordVerifier::default(),
-            stale_owners: StaleRecordNotifier::default(),
-            detector,
+            record_verifier: RecordVerifier::default(),
+            stale_record_notifier: StaleRecordNotifier::default(),
+            failure_detector,
             indirect_probes: IndirectProbes::default(),
             suspicions,
             reachability,
             relay_selector,
-            reconnect: Reconnector::new(now),
+            reconnector: Reconnector::new(now),
             discovery: Discovery::new(now, interval),
             initial_sync: InitialSync::new(now),
-            diagnostics: Diagnostics::default(),
+            diagnostics: ConnectivityTester::default(),
             report_repair: ReportRepair::new(now),
-            validator: AddressValidator::default(),
-            corroboration: HostVerifier::new(now),
+            address_validator: AddressValidator::default(),
+            host_verifier: HostVerifier::new(now),
             digest_sync: DigestSync::new(now),
             relay: Relay::new(now),
             outbox: Outbox::default(),
@@ -104,17 +104,17 @@ impl NodeComponents {
         ];
         let infrequent_deadlines = [
             self.diagnostics.deadline(),
-            self.reconnect.deadline(),
+            self.reconnector.deadline(),
             self.suspicions.deadline(),
             self.reachability.deadline(),
-            self.validator.deadline(),
+            self.address_validator.deadline(),
         ];
         let occasional_deadlines = [
             self.initial_sync.deadline(),
             self.outbox.deadline(),
             self.relay.deadline(),
             self.indirect_probes.deadline(),
-            self.corroboration.deadline(),
+            self.host_verifier.deadline(),
         ];
         periodic_deadlines
             .into_iter()
@@ -194,14 +194,13 @@ impl Node {
             }
             Effect::InvalidateLiveSet => self.live_set.invalidate(),
             Effect::RaiseSuspicion(id) => self.raise_suspicion(now, id),
-            Effect::PingsUnanswered(id, since) => self.components.reachability.record_unanswered(id, since),
+            Effect::PingsUnanswered(id, since) => self.components.reachability.record_missing_reply(id, since),
             Effect::CheckReachability(id) => self
                 .with_components(now, |components, cx, out| components.reachability.start_ping_check(cx.now, id, out)),
             Effect::MarkAlive(id) => self.record_host_alive(now, id, now),
-            Effect::ExpireContact(id) => self.discard_contact_since_suspicion(id),
-            Effect::PeerMayNotHearUs(id) => {
-                self.with_components(now, |components, cx, out| components.reachability.check_one_way_path(cx, id, out))
-            }
+            Effect::ExpireContact(id) => self.forget_datagrams_since_suspicion(id),
+            Effect::PeerMayNotHearUs(id) => self
+                .with_components(now, |components, cx, out| components.reachability.check_peer_hears_us(cx, id, out)),
             Effect::TakeSample => self.out.push(NodeOutput::TakeSample),
             Effect::GenerateSession => self.out.push(NodeOutput::GenerateSession),
             Effect::StoreLocal(record) => self.store_local_record(now, record),
@@ -217,7 +216,7 @@ impl Node {
                 }
             }
             Effect::SendReport(mut witnesses) => {
-                witnesses.extend(self.components.detector.watchers());
+                witnesses.extend(self.components.failure_detector.watchers());
                 witnesses.sort_unstable();
                 witnesses.dedup();
                 let records = self.roster.latest_records(now, self.components.local_host.id());
@@ -250,12 +249,12 @@ impl Node {
         match record {
             Record::Card(metadata) => {
                 let metadata = StoredRecord { created_at: now, record: Arc::from(metadata) };
-                self.roster.update_local(id, |host| host.metadata = Some(metadata));
+                self.roster.update_local_host(id, |host| host.metadata = Some(metadata));
                 self.live_set.invalidate();
             }
             Record::Report(report) => {
                 self.roster
-                    .update_local(id, |host| host.report = Some(StoredRecord { created_at: now, record: report }));
+                    .update_local_host(id, |host| host.report = Some(StoredRecord { created_at: now, record: report }));
             }
             Record::Departure(_) | Record::Suspicion(_) | Record::Unknown(_) => {}
         }

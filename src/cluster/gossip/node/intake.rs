@@ -36,7 +36,7 @@ impl Node {
         let mut outcome = MergeOutcome::default();
         let mut missing_metadata: Vec<NodeId> = Vec::new();
         let origin = sender.member.or_else(|| find_session_owner(&records, sender.session));
-        let voucher = self.confirming_peer_address(sender);
+        let confirming_peer = self.confirming_peer_address(sender);
         // A live host can have an old metadata record, so its youngest record decides admission. Metadata records are
         // merged first so that reports can be verified against them.
         let mut youngest_ages: BTreeMap<NodeId, Age> = BTreeMap::new();
@@ -50,7 +50,7 @@ impl Node {
             let created_at = now.before(queue_delay).before(age.as_duration());
             if id == self.components.local_host.id() {
                 self.with_components(now, |components, cx, out| {
-                    components.local_host.handle_local_record(cx, &mut components.rng, created_at, &value, out)
+                    components.local_host.handle_record_about_self(cx, &mut components.rng, created_at, &value, out)
                 });
                 continue;
             }
@@ -70,16 +70,18 @@ impl Node {
                     continue;
                 }
             }
-            let source = RecordSource { sender, voucher };
+            let source = RecordSource { sender, confirming_peer };
             match self.with_components(now, |components, cx, _| {
-                components.verifier.verify(cx, source, created_at, &mut value)
+                components.record_verifier.verify_record(cx, source, created_at, &mut value)
             }) {
                 Authenticity::Genuine { forger } => self.out.extend(forger.map(NodeOutput::ReportForgery)),
                 Authenticity::Restored { forger } => {
                     self.out.push(NodeOutput::ReportForgery(forger));
                     self.roster.get_mut(id).into_iter().for_each(|host| host.report = None);
                 }
-                Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_watching(now, id) => continue,
+                Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_monitored_host(now, id) => {
+                    continue;
+                }
                 Authenticity::Stale => {
                     self.with_components(now, |components, cx, out| {
                         components.suspicions.send_report_to_watcher(cx, id, out)
@@ -96,7 +98,7 @@ impl Node {
                 }
                 Authenticity::MetadataMismatch => {
                     // The report may belong to a metadata record that is awaiting address validation.
-                    if !self.components.validator.defer_report(id, created_at, &value)
+                    if !self.components.address_validator.defer_report(id, created_at, &value)
                         && missing_metadata.len() < METADATA_REQUEST_IDS_MAX
                         && self.components.report_repair.try_request_newer_metadata(now, id)
                     {
@@ -114,7 +116,13 @@ impl Node {
             let session = self.roster.session_of(id);
             if let Record::Card(metadata) = &value {
                 if self.with_components(now, |components, cx, out| {
-                    components.validator.defer_if_metadata_conflicts(cx, created_at, metadata, voucher, out)
+                    components.address_validator.defer_if_metadata_conflicts(
+                        cx,
+                        created_at,
+                        metadata,
+                        confirming_peer,
+                        out,
+                    )
                 }) {
                     // Relayed items are resolved at send time, after the validation.
                     outcome.records_to_relay.extend(is_origin.then_some(record_ref));
@@ -123,7 +131,7 @@ impl Node {
                 if !has_metadata && !self.make_room_for_host(now, metadata) {
                     self.components
                         .digest_sync
-                        .reject_host_until(id, now.after(self.context(now).expiry_of(id).removal_age()));
+                        .reject_host_until(id, now.after(self.context(now).expiry_thresholds_of(id).removal_age()));
                     continue;
                 }
             }
@@ -139,11 +147,18 @@ impl Node {
             if !self.roster.is_verified(id) && !is_suspicion {
                 let is_new_session = self.roster.session_of(id) != session;
                 // A metadata record with another session does not corroborate the stored one.
-                let voucher = voucher.filter(|_| {
+                let confirming_peer = confirming_peer.filter(|_| {
                     advertised_session
                         .is_none_or(|advertised_session| self.roster.session_of(id) == Some(advertised_session))
                 });
-                self.handle_unverified_record(now, id, incarnation, is_new_session, origin == Some(id), voucher);
+                self.handle_unverified_record(
+                    now,
+                    id,
+                    incarnation,
+                    is_new_session,
+                    origin == Some(id),
+                    confirming_peer,
+                );
             }
             match merged {
                 MergeResult::New => {
@@ -187,7 +202,7 @@ impl Node {
                     self.record_host_alive(now, id, created_at);
                 }
                 if is_report && sender.member != Some(id) {
-                    self.record_indirect_report(now, id);
+                    self.record_relayed_report(now, id);
                 }
                 self.reassess_suspicion(now, id);
             }
@@ -214,7 +229,7 @@ impl Node {
         stored_version: Version,
     ) {
         self.with_components(now, |components, cx, out| {
-            components.stale_owners.notify(cx, sender, record_ref, stored_version, out)
+            components.stale_record_notifier.notify_record_owner(cx, sender, record_ref, stored_version, out)
         });
     }
 
@@ -226,36 +241,46 @@ impl Node {
         records.extend(report.map(|report| Aged::new(now, report.created_at, Record::Report(report.record))));
         self.merge_records(now, &Sender { address, session, member: None }, Duration::ZERO, records);
         if self.roster.session_of(id) == Some(session) {
-            vouchers.into_iter().for_each(|voucher| self.record_peer_confirmation(now, id, voucher));
+            vouchers.into_iter().for_each(|confirming_peer| self.record_peer_confirmation(now, id, confirming_peer));
         }
     }
 
-    /// Handles a record of an unverified host in `incarnation`. `is_first_hand` means that the host itself sent it.
+    /// Handles a record of an unverified host in `incarnation`. `is_from_record_owner` means that the host itself sent it.
     fn handle_unverified_record(
         &mut self,
         now: Timestamp,
         id: NodeId,
         incarnation: u64,
         is_new_session: bool,
-        is_first_hand: bool,
-        voucher: Option<IpAddr>,
+        is_from_record_owner: bool,
+        confirming_peer: Option<IpAddr>,
     ) {
         let Some((address, session)) = self.roster.socket_of(id).zip(self.roster.session_of(id)) else { return };
-        if self.components.validator.has_responded_in_session(address, session) {
+        if self.components.address_validator.has_responded_in_session(address, session) {
             return self.verify_by_handshake(id);
         }
         if is_new_session {
             self.with_components(now, |components, cx, out| {
-                components.corroboration.start_verification(cx, &mut components.validator, id, is_first_hand, out)
+                components.host_verifier.start_verification(
+                    cx,
+                    &mut components.address_validator,
+                    id,
+                    is_from_record_owner,
+                    out,
+                )
             });
-        } else if is_first_hand {
+        } else if is_from_record_owner {
             self.with_components(now, |components, cx, out| {
-                components.corroboration.handle_direct_contact(cx, &mut components.validator, id, out)
+                components.host_verifier.handle_direct_datagram(cx, &mut components.address_validator, id, out)
             });
         }
         let is_same_incarnation =
             self.roster.get(id).is_some_and(|host| host.metadata_version().incarnation == incarnation);
-        self.record_peer_confirmation(now, id, voucher.filter(|_| is_same_incarnation && !is_first_hand));
+        self.record_peer_confirmation(
+            now,
+            id,
+            confirming_peer.filter(|_| is_same_incarnation && !is_from_record_owner),
+        );
     }
 
     /// Makes room for a new host. Evicts others at the same socket, and an unverified host if the address or the table
@@ -267,7 +292,7 @@ impl Node {
         let is_known = self.roster.get(metadata.id).is_some();
         let is_address_full = self.roster.is_address_at_host_limit(address.ip());
         if is_address_full || !is_known && self.roster.len() >= self.settings.hosts_max {
-            let oldest_unverified = self.components.corroboration.eviction_candidate().filter(|_| !is_address_full);
+            let oldest_unverified = self.components.host_verifier.eviction_candidate().filter(|_| !is_address_full);
             let host_to_evict =
                 oldest_unverified.or_else(|| AddressValidator::eviction_candidate(&self.context(now), address.ip()));
             let Some(host_to_evict) = host_to_evict else { return false };

@@ -19,10 +19,10 @@ impl Node {
             let has_become_isolated = components.discovery.detect_isolation(cx, out);
             // No peer lists a host that has never joined, so the mark would only delay its first join.
             if has_become_isolated && components.discovery.last_heard().is_some() {
-                components.local_host.set_reports_isolation(true, out);
+                components.local_host.set_advertises_isolation(true, out);
             }
             components.initial_sync.send_delayed_requests(cx.now, out);
-            components.discovery.tick(cx, &mut components.rng, &components.reconnect, out);
+            components.discovery.tick(cx, &mut components.rng, &components.reconnector, out);
         });
         match self.with_components(now, |components, cx, _| components.initial_sync.start_round_if_due(cx)) {
             Some(SyncRoundAction::Compare) => {
@@ -30,7 +30,7 @@ impl Node {
                     components.local_host.align_incarnation_with_peers(cx, out)
                 });
                 self.with_components(now, |components, cx, out| {
-                    for (to, request) in components.corroboration.build_verification_requests(cx, &mut components.rng) {
+                    for (to, request) in components.host_verifier.build_verification_requests(cx, &mut components.rng) {
                         components.initial_sync.schedule_request(cx, to, request, out);
                     }
                     components.initial_sync.send_digests(cx, &mut components.rng, out);
@@ -42,11 +42,11 @@ impl Node {
     }
 
     /// Records contact with a member, and resyncs if that ends isolation.
-    pub(super) fn record_member_contact(&mut self, now: Timestamp, member: NodeId) {
-        if self.reports_isolation() {
+    pub(super) fn record_heard_from_member(&mut self, now: Timestamp, member: NodeId) {
+        if self.advertises_isolation() {
             self.with_components(now, |components, _, out| components.local_host.end_isolation(member, out));
         }
-        if self.components.discovery.record_member_contact(now) {
+        if self.components.discovery.record_heard_from_member(now) {
             self.out.push(NodeOutput::Event(Event::Reconnected));
             self.components.initial_sync.start(now);
         }
@@ -105,8 +105,8 @@ impl Node {
     }
 
     /// Handles the response to our hello.
-    pub(super) fn handle_welcome(&mut self, now: Timestamp, address: SocketAddr, session: SessionId) {
-        self.components.discovery.record_welcome(address);
+    pub(super) fn handle_hello_reply(&mut self, now: Timestamp, address: SocketAddr, session: SessionId) {
+        self.components.discovery.record_hello_reply(address);
         let cx = self.context(now);
         let is_alive = |id: &NodeId| {
             let state = cx.roster.get(*id).map(|host| cx.state_of(*id, host));
@@ -116,7 +116,7 @@ impl Node {
         let known_host = hosts_at_address.find(|id| cx.roster.session_of(*id) == Some(session) && is_alive(id));
         drop(hosts_at_address);
         if let Some(id) = known_host {
-            self.record_contact(now, id);
+            self.record_heard_from_host(now, id);
             self.record_reply(id);
             if !self.components.discovery.is_isolated() {
                 return;

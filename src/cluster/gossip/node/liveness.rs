@@ -2,18 +2,16 @@
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
-use crate::cluster::gossip::validate::signatures::{is_accuser_accepted_by_all, should_reissue_suspicion};
+use crate::cluster::gossip::validate::signatures::{is_suspicion_accepted_by_all, should_reissue_suspicion};
 use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
 
 impl Node {
     /// Raises a suspicion after a failed probe, unless one that all hosts accept already exists.
     pub(super) fn raise_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let cx = self.context(now);
-        if !self
-            .roster
-            .suspected_by(id)
-            .is_some_and(|accuser| accuser == cx.local_id || is_accuser_accepted_by_all(&cx, id, accuser))
-        {
+        if !self.roster.suspected_by(id).is_some_and(|suspecting_host| {
+            suspecting_host == cx.local_id || is_suspicion_accepted_by_all(&cx, id, suspecting_host)
+        }) {
             self.broadcast_suspicion(now, id);
         }
     }
@@ -37,8 +35,8 @@ impl Node {
 
     /// Handles a stale or non-neighbour suspicion. If we watch `id`, probes it, suspects it immediately if its
     /// heartbeat is overdue, and returns true.
-    pub(super) fn probe_if_watching(&mut self, now: Timestamp, id: NodeId) -> bool {
-        match self.with_components(now, |components, cx, _| components.detector.handle_silence_report(cx, id)) {
+    pub(super) fn probe_if_monitored_host(&mut self, now: Timestamp, id: NodeId) -> bool {
+        match self.with_components(now, |components, cx, _| components.failure_detector.handle_silence_report(cx, id)) {
             Some(true) => self.raise_suspicion(now, id),
             Some(false) => {}
             None => return false,
@@ -48,8 +46,10 @@ impl Node {
 
     /// Drops a stored non-neighbour suspicion to make room for a new one.
     pub(super) fn drop_non_neighbour_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        let accuser = self.roster.suspected_by(id).filter(|accuser| *accuser != self.components.local_host.id());
-        if accuser.is_some_and(|accuser| !is_accuser_accepted_by_all(&self.context(now), id, accuser))
+        let suspecting_host =
+            self.roster.suspected_by(id).filter(|suspecting_host| *suspecting_host != self.components.local_host.id());
+        if suspecting_host
+            .is_some_and(|suspecting_host| !is_suspicion_accepted_by_all(&self.context(now), id, suspecting_host))
             && let Some(host) = self.roster.get_mut(id)
         {
             host.suspicion = None;
@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Discards contact made since the suspicion, so that the suspect must be heard again.
-    pub(super) fn discard_contact_since_suspicion(&mut self, id: NodeId) {
+    pub(super) fn forget_datagrams_since_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
         if host.last_heard > raised_at {
@@ -67,15 +67,15 @@ impl Node {
     }
 
     /// Records an authenticated datagram from `id`.
-    pub(super) fn record_contact(&mut self, now: Timestamp, id: NodeId) {
+    pub(super) fn record_heard_from_host(&mut self, now: Timestamp, id: NodeId) {
         let suspected_by = self.roster.suspected_by(id);
         if let Some(host) = self.roster.get_mut(id) {
             host.last_heard = Some(now);
         }
         self.with_components(now, |components, cx, out| components.reachability.handle_datagram(cx, id, out));
-        if let Some(accuser) = suspected_by {
+        if let Some(suspecting_host) = suspected_by {
             self.live_set.invalidate();
-            if accuser == self.components.local_host.id() {
+            if suspecting_host == self.components.local_host.id() {
                 self.handle_refutation(now, id);
             }
         }
@@ -84,10 +84,11 @@ impl Node {
     }
 
     /// Handles an indirect probe request, or a notice that another host cannot hear us.
-    pub(super) fn handle_probe_request(&mut self, now: Timestamp, requester: Destination, inquiry: Inquiry) {
-        let is_one_way_notice = inquiry.silence == Age::default() && requester != Destination::Member(inquiry.suspect);
-        if is_one_way_notice {
-            self.apply_effect(now, Effect::PeerMayNotHearUs(inquiry.suspect));
+    pub(super) fn handle_probe_request(&mut self, now: Timestamp, requester: Destination, probe_request: Inquiry) {
+        let is_one_way_link_notice =
+            probe_request.silence == Age::default() && requester != Destination::Member(probe_request.suspect);
+        if is_one_way_link_notice {
+            self.apply_effect(now, Effect::PeerMayNotHearUs(probe_request.suspect));
             if let Destination::Member(requester) = requester {
                 self.with_components(now, |components, cx, out| {
                     components.local_host.handle_liveness_request(cx, requester, out)
@@ -95,20 +96,20 @@ impl Node {
             }
         } else {
             self.with_components(now, |components, cx, out| {
-                components.indirect_probes.handle_probe_request(cx, requester, inquiry, out)
+                components.indirect_probes.handle_probe_request(cx, requester, probe_request, out)
             });
         }
     }
 
     /// Restarts all silence timers after a process stall or clock jump.
     pub(super) fn reset_silence_timers(&mut self, now: Timestamp) {
-        self.components.detector.reset_silence_timers(now);
+        self.components.failure_detector.reset_silence_timers(now);
         self.components.indirect_probes.clear();
     }
 
     /// Doubles the silence timeout for `id` after it refuted our suspicion.
     pub(super) fn handle_refutation(&mut self, now: Timestamp, id: NodeId) {
-        self.components.detector.handle_refutation(now, id);
+        self.components.failure_detector.handle_refutation(now, id);
     }
 
     /// Handles a received suspicion of `id`.
@@ -117,7 +118,7 @@ impl Node {
             components.suspicions.handle_suspicion(cx, id, out);
             // Check reachability now, so that the watchers of an unreachable host do not each raise a suspicion in
             // turn.
-            if components.detector.is_watching(id)
+            if components.failure_detector.is_watching(id)
                 && cx.roster.active_suspicion(id).is_some()
                 && !components.reachability.is_unresponsive(id)
             {
@@ -128,7 +129,7 @@ impl Node {
 
     /// Reassesses a suspicion after a newer record of `id`, which may refute or predate it.
     pub(super) fn reassess_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        if should_reissue_suspicion(&self.context(now), id) && self.components.suspicions.try_take_renewal_token(now) {
+        if should_reissue_suspicion(&self.context(now), id) && self.components.suspicions.allow_suspicion_renewal(now) {
             self.broadcast_suspicion(now, id);
         }
         self.with_components(now, |components, cx, out| {
@@ -139,12 +140,14 @@ impl Node {
 
     /// Records that `id` was alive at `alive_at`.
     pub(super) fn record_host_alive(&mut self, now: Timestamp, id: NodeId, alive_at: Timestamp) {
-        self.with_components(now, |components, cx, out| components.reachability.record_alive(cx, id, alive_at, out));
+        self.with_components(now, |components, cx, out| {
+            components.reachability.record_peer_alive(cx, id, alive_at, out)
+        });
     }
 
     /// Records that a report of `id` arrived indirectly.
-    pub(super) fn record_indirect_report(&mut self, now: Timestamp, id: NodeId) {
-        self.with_components(now, |components, cx, out| components.reachability.handle_indirect_report(cx, id, out));
+    pub(super) fn record_relayed_report(&mut self, now: Timestamp, id: NodeId) {
+        self.with_components(now, |components, cx, out| components.reachability.handle_relayed_report(cx, id, out));
     }
 
     /// Records a response from `id`.
@@ -157,7 +160,7 @@ impl Node {
     /// Resets reachability after a session change, since `id` could not decrypt the earlier pings.
     pub(super) fn handle_session_change(&mut self, now: Timestamp, id: NodeId) {
         self.record_reply(id);
-        if self.components.detector.is_watching(id) {
+        if self.components.failure_detector.is_watching(id) {
             self.apply_effect(now, Effect::CheckReachability(id));
         }
     }

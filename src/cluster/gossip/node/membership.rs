@@ -34,16 +34,18 @@ impl Node {
             let Some(address) = self.roster.socket_of(id) else { continue };
             // Retry absent hosts until they return.
             if is_absent {
-                self.components.reconnect.mark_absent(now, id, address);
+                self.components.reconnector.mark_absent(now, id, address);
             } else {
-                self.components.reconnect.mark_returned(address);
+                self.components.reconnector.mark_returned(address);
             }
         }
         if previous.live_ids != self.live_set.live_ids {
-            self.components.reachability.retain(|id| self.roster.get(id).is_some());
+            self.components.reachability.retain_known_peers(|id| self.roster.get(id).is_some());
         }
-        if previous.ring != self.live_set.ring {
-            self.with_components(now, |components, cx, out| components.detector.update_from_ring(cx, out));
+        if previous.responsive_ids != self.live_set.responsive_ids {
+            self.with_components(now, |components, cx, out| {
+                components.failure_detector.update_watch_assignments(cx, out)
+            });
         }
     }
 
@@ -58,8 +60,8 @@ impl Node {
         self.components.relay_selector.remove_host(id);
         self.components.report_repair.remove_host(id);
         self.components.digest_sync.remove_host(id);
-        self.components.corroboration.remove_host(id);
-        self.components.verifier.remove_host(id);
+        self.components.host_verifier.remove_host(id);
+        self.components.record_verifier.remove_host(id);
         self.roster.remove(id)
     }
 

@@ -25,7 +25,7 @@ use super::repair::reports::handle_report_request;
 use super::state::incarnation::IncarnationClock;
 use super::state::live_set::LiveSet;
 use super::state::roster::Roster;
-use super::validate::address::hosts_matching_welcome;
+use super::validate::address::hosts_matching_hello_reply;
 use super::{Identity, NodeInput, NodeOutput, Settings};
 use dispatch::NodeComponents;
 
@@ -46,7 +46,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node without peers. `wall_seconds` is the Unix time, used as the first incarnation. `seed` should come
+    /// Creates a node without peers. `unix_seconds` is the Unix time, used as the first incarnation. `seed` should come
     /// from system entropy.
     #[must_use]
     pub fn new(
@@ -88,26 +88,27 @@ impl Node {
                 self.handle_message(now, &sender, queue_delay, message)
             }
             NodeInput::WelcomeReceived { address, session } => {
-                self.components.diagnostics.handle_welcome(address);
-                let released = self.with_components(now, |components, cx, out| {
-                    components.validator.handle_welcome(cx, address, session, out)
+                self.components.diagnostics.handle_hello_reply(address);
+                let validated_metadata = self.with_components(now, |components, cx, out| {
+                    components.address_validator.handle_hello_reply(cx, address, session, out)
                 });
-                if let Some(released) = released {
-                    self.merge_validated_metadata(now, released);
+                if let Some(validated_metadata) = validated_metadata {
+                    self.merge_validated_metadata(now, validated_metadata);
                 }
-                for id in self.with_components(now, |_, cx, out| hosts_matching_welcome(cx, address, session, out)) {
+                for id in self.with_components(now, |_, cx, out| hosts_matching_hello_reply(cx, address, session, out))
+                {
                     self.verify_by_handshake(id);
                 }
-                self.handle_welcome(now, address, session);
+                self.handle_hello_reply(now, address, session);
             }
             NodeInput::PortUnreachable { address } => self.handle_port_unreachable(now, address),
             NodeInput::StrayDatagram { source: from } => {
                 self.with_components(now, |components, cx, out| {
-                    components.reconnect.handle_unknown_sender(cx, from, out)
+                    components.reconnector.handle_unknown_sender(cx, from, out)
                 });
             }
             NodeInput::Seeds(seeds) => self.components.discovery.set_seeds(seeds, now),
-            NodeInput::Reload { allowed_networks, metadata_facts, key_ids } => {
+            NodeInput::Reload { allowed_networks, encoded_metadata: metadata_facts, key_ids } => {
                 self.settings.allowed_networks = allowed_networks;
                 self.components.digest_sync.clear_rejected_hosts();
                 self.remove_disallowed_hosts();
@@ -124,9 +125,11 @@ impl Node {
                 }
                 self.with_components(now, |components, cx, out| components.local_host.set_identity(cx, identity, out));
             }
-            NodeInput::ClockJumped { wall_seconds } => {
-                let hint = self.clock.handle_clock_jump(now, wall_seconds).unwrap_or_default();
-                self.with_components(now, |components, _, out| components.local_host.begin_incarnation(hint, out));
+            NodeInput::ClockJumped { unix_seconds: wall_seconds } => {
+                let min_incarnation = self.clock.handle_clock_jump(now, wall_seconds).unwrap_or_default();
+                self.with_components(now, |components, _, out| {
+                    components.local_host.begin_incarnation(min_incarnation, out)
+                });
                 self.reset_silence_timers(now);
                 self.components.initial_sync.start(now);
             }
@@ -163,14 +166,18 @@ impl Node {
             return now;
         }
         let other_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
-        if self.components.detector.deadline().is_some_and(|deadline| deadline < other_deadline) {
-            self.with_components(now, |components, cx, _| components.detector.postpone_deadline(cx));
+        if self.components.failure_detector.deadline().is_some_and(|deadline| deadline < other_deadline) {
+            self.with_components(now, |components, cx, _| components.failure_detector.postpone_deadline(cx));
         }
         // A deadline in the past would make the next step look like a stall.
-        self.components.detector.deadline().map_or(other_deadline, |deadline| deadline.min(other_deadline)).max(now)
+        self.components
+            .failure_detector
+            .deadline()
+            .map_or(other_deadline, |deadline| deadline.min(other_deadline))
+            .max(now)
     }
 
-    /// When the next [`Input::Tick`] is due.
+    /// When the next [`NodeInput::Tick`] is due.
     #[must_use]
     pub fn next_deadline(&self) -> Timestamp {
         self.deadline
@@ -178,12 +185,14 @@ impl Node {
 
     fn tick(&mut self, now: Timestamp) {
         self.with_components(now, |components, cx, out| components.local_host.tick(cx, &mut components.rng, out));
-        self.with_components(now, |components, cx, out| components.detector.tick(cx, out));
+        self.with_components(now, |components, cx, out| components.failure_detector.tick(cx, out));
         self.with_components(now, |components, cx, out| components.indirect_probes.tick(cx, out));
         self.with_components(now, |components, cx, out| components.suspicions.tick(cx, out));
         self.with_components(now, |components, cx, out| components.reachability.tick(cx, out));
         self.with_components(now, |components, cx, _| {
-            let NodeComponents { relay, validator, rng, relay_selector, reachability, outbox, .. } = components;
+            let NodeComponents {
+                relay, address_validator: validator, rng, relay_selector, reachability, outbox, ..
+            } = components;
             relay.tick(
                 cx,
                 |id| validator.has_pending_metadata(id),
@@ -191,25 +200,27 @@ impl Node {
             );
         });
         self.tick_cluster_join(now);
-        for released in self.with_components(now, |components, cx, out| components.validator.tick(cx, out)) {
-            self.merge_validated_metadata(now, released);
+        for validated_metadata in
+            self.with_components(now, |components, cx, out| components.address_validator.tick(cx, out))
+        {
+            self.merge_validated_metadata(now, validated_metadata);
         }
         for id in self.with_components(now, |components, cx, out| {
-            components.corroboration.tick(cx, &mut components.validator, out)
+            components.host_verifier.tick(cx, &mut components.address_validator, out)
         }) {
             self.remove_host_and_session(id);
         }
-        self.with_components(now, |components, cx, out| components.reconnect.tick(cx, out));
+        self.with_components(now, |components, cx, out| components.reconnector.tick(cx, out));
         self.with_components(now, |components, cx, out| {
             let peer_selector =
                 PeerSelector { relay_selector: &components.relay_selector, reachability: &components.reachability };
             components.report_repair.tick(cx, &mut components.rng, &peer_selector, out);
         });
         self.with_components(now, |components, cx, out| {
-            let confirm = !components.corroboration.is_empty();
+            let wants_reply_on_match = !components.host_verifier.is_empty();
             let peer_selector =
                 PeerSelector { relay_selector: &components.relay_selector, reachability: &components.reachability };
-            components.digest_sync.tick(cx, &mut components.rng, &peer_selector, confirm, out);
+            components.digest_sync.tick(cx, &mut components.rng, &peer_selector, wants_reply_on_match, out);
         });
         self.with_components(now, |components, cx, out| components.diagnostics.tick(cx, out));
     }
@@ -220,8 +231,8 @@ impl Node {
             if matches!(message, Message::Pong { .. }) {
                 self.record_reply(id);
             }
-            self.record_member_contact(now, id);
-            self.record_contact(now, id);
+            self.record_heard_from_member(now, id);
+            self.record_heard_from_host(now, id);
         }
         match message {
             Message::Handover { bits, urgency, records } => {
@@ -232,7 +243,7 @@ impl Node {
                     outcome
                         .records_to_relay
                         .retain(|record_ref| !components.initial_sync.arrived_during_initial_sync(cx, record_ref));
-                    components.relay.enqueue(cx, sender.member, bits, urgency, &outcome.records_to_relay);
+                    components.relay.enqueue_for_relaying(cx, sender.member, bits, urgency, &outcome.records_to_relay);
                 });
             }
             Message::Bundle { records } => {
@@ -253,8 +264,8 @@ impl Node {
                 let requester = self.context(now).reply_destination(sender);
                 self.with_components(now, |_, cx, out| handle_report_request(cx, requester, &known, out));
             }
-            Message::CardHash { hash, confirm } => {
-                self.with_components(now, |_, cx, out| handle_digest(cx, sender, hash, confirm, out));
+            Message::CardHash { hash, confirm: wants_reply_on_match } => {
+                self.with_components(now, |_, cx, out| handle_digest(cx, sender, hash, wants_reply_on_match, out));
             }
             Message::Agree => {
                 self.confirm_hosts_in_digest(now, sender);
@@ -277,14 +288,16 @@ impl Node {
             }
             Message::Heartbeat => {
                 if let Some(id) = sender.member {
-                    self.with_components(now, |components, cx, out| components.detector.handle_heartbeat(cx, id, out));
+                    self.with_components(now, |components, cx, out| {
+                        components.failure_detector.handle_heartbeat(cx, id, out)
+                    });
                 }
             }
             // Pongs are handled above; reservations and history are handled outside gossip.
             Message::Pong { .. } | Message::Claim(_) | Message::Claimed { .. } | Message::Past(_) => {}
             Message::Ping { token } => {
                 if let Some(id) = sender.member {
-                    self.with_components(now, |components, cx, _| components.detector.record_heartbeat(cx, id));
+                    self.with_components(now, |components, cx, _| components.failure_detector.record_heartbeat(cx, id));
                     self.components.diagnostics.handle_ping(id, token);
                 }
                 self.send(now, self.context(now).reply_destination(sender), Message::Pong { token });
@@ -295,13 +308,13 @@ impl Node {
             Message::Answer { token, verdict } => {
                 if let Some(id) = sender.member {
                     self.with_components(now, |components, _, out| {
-                        components.detector.handle_probe_verdict(now, id, token, verdict, out)
+                        components.failure_detector.handle_indirect_probe_result(now, id, token, verdict, out)
                     });
                 }
             }
             Message::YourVersion { version } => {
                 self.with_components(now, |components, cx, out| {
-                    components.local_host.handle_reported_version(cx, version, out)
+                    components.local_host.handle_own_version_from_peer(cx, version, out)
                 });
             }
         }
@@ -311,7 +324,7 @@ impl Node {
         self.components.diagnostics.handle_port_unreachable(address);
         if let Some(id) = self.context(now).live_host_at(address) {
             self.with_broadcast_sender(now, |relay, cx, fanout| relay.retry_with_other_relay(cx, id, fanout));
-            self.components.detector.handle_port_unreachable(now, id);
+            self.components.failure_detector.handle_port_unreachable(now, id);
         }
     }
 
@@ -320,10 +333,10 @@ impl Node {
         if let Message::CardHash { .. } = message
             && let Some(session) = self.session_of(&to)
         {
-            self.components.corroboration.record_digest_comparison(now, session);
+            self.components.host_verifier.record_digest_comparison(now, session);
         }
         if let Destination::Member(id) = to {
-            self.components.detector.record_sent(now, id);
+            self.components.failure_detector.record_message_sent(now, id);
         }
         self.out.push(NodeOutput::Send { to, message });
     }

@@ -121,11 +121,11 @@ impl NodeHarness {
         let report = Record::Report(report(host, version, 0, Body::default()));
         let records = [metadata, report].map(|value| Aged { age: Age::default(), value }).to_vec();
         self.receive(host, Message::Bundle { records });
-        self.receive_welcome(host);
+        self.receive_hello_reply(host);
     }
 
     /// Delivers a welcome from `host`.
-    fn receive_welcome(&mut self, host: u8) {
+    fn receive_hello_reply(&mut self, host: u8) {
         self.step(NodeInput::WelcomeReceived { address: endpoint(host).socket(), session: session(host) });
     }
 
@@ -179,7 +179,7 @@ proptest! {
         let mut reordered = Roster::default();
         // Merge half of the records twice.
         shuffled.iter().chain(&shuffled[..shuffled.len() / 2]).for_each(|input| merge(&mut reordered, input));
-        prop_assert_eq!(in_order.merged_records(), reordered.merged_records());
+        prop_assert_eq!(in_order.hosts_without_local_state(), reordered.hosts_without_local_state());
     }
 
     #[test]
@@ -206,7 +206,7 @@ proptest! {
     }
 
     #[test]
-    fn host_version_rises_only_with_its_own_records(
+    fn record_version_rises_only_with_hosts_own_records(
         inputs in prop::collection::vec((0u8..4, records(4)), 1..30),
     ) {
         let mut harness = NodeHarness::new(HOSTS_MAX);
@@ -272,7 +272,7 @@ proptest! {
 }
 
 #[test]
-fn host_supersedes_forged_higher_version() {
+fn host_raises_its_report_version_above_forged_one() {
     let mut harness = NodeHarness::new(HOSTS_MAX);
     harness.add_host(1, Version { incarnation: 1, sequence: 1 });
     let local_id = harness.node.id();
@@ -285,7 +285,7 @@ fn host_supersedes_forged_higher_version() {
 }
 
 #[test]
-fn forged_maximum_version_makes_host_change_id() {
+fn host_changes_id_after_forged_maximum_report_version() {
     let mut harness = NodeHarness::new(HOSTS_MAX);
     harness.add_host(1, Version { incarnation: 1, sequence: 1 });
     let before = harness.node.id();
@@ -312,16 +312,16 @@ fn unchanged_host_table_rows_are_reused() {
     for host in 1..4 {
         harness.add_host(host, Version { incarnation: 1, sequence: 1 });
     }
-    let before = harness.node.rows(harness.now, &[]);
+    let before = harness.node.host_table_rows(harness.now, &[]);
     harness.add_host(2, Version { incarnation: 1, sequence: 2 });
-    let after = harness.node.rows(harness.now, &before);
+    let after = harness.node.host_table_rows(harness.now, &before);
     let changed = after.iter().zip(&before).filter(|(new, old)| !Arc::ptr_eq(new, old));
     assert_eq!(changed.map(|(row, _)| row.card.id).collect::<Vec<_>>(), [endpoint(2).id()]);
-    assert_eq!(after, harness.node.rows(harness.now, &[]));
+    assert_eq!(after, harness.node.host_table_rows(harness.now, &[]));
 }
 
 #[test]
-fn sequence_overflow_starts_new_incarnation_or_id() {
+fn report_counter_overflow_changes_incarnation_or_host_id() {
     for incarnation in [7, u64::MAX] {
         let mut harness = NodeHarness::new(HOSTS_MAX);
         harness.add_host(1, Version { incarnation: 1, sequence: 1 });
@@ -390,7 +390,7 @@ fn metadata_with_unusable_address_is_rejected() {
         let identity = Identity { endpoint: endpoint_at(local_address), ..identity(1) };
         let settings = Settings {
             interval: Duration::from_secs(20),
-            collector: false,
+            is_monitor_only: false,
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: None,

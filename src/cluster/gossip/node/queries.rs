@@ -37,7 +37,7 @@ impl Host {
 
 impl Node {
     /// The row of `host`. Isolation makes this host unavailable only to its peers: it can still run its own users' work.
-    fn row_of(&self, cx: &GossipContext, id: NodeId, host: &Host) -> Option<Row> {
+    fn host_table_row(&self, cx: &GossipContext, id: NodeId, host: &Host) -> Option<Row> {
         let is_local = id == cx.local_id;
         let mut row = host.row(cx.state_of(id, host), is_local)?;
         if is_local {
@@ -48,15 +48,15 @@ impl Node {
 
     /// Rows of all verified hosts in any state, sorted by id. Unchanged rows are shared with `previous_rows`.
     #[must_use]
-    pub fn rows(&self, now: Timestamp, previous_rows: &[Arc<Row>]) -> Vec<Arc<Row>> {
+    pub fn host_table_rows(&self, now: Timestamp, previous_rows: &[Arc<Row>]) -> Vec<Arc<Row>> {
         let (cx, mut previous_rows) = (self.context(now), previous_rows.iter().peekable());
         let verified = self.roster.iter().filter(|(_, host)| host.is_verified());
-        let rows = verified.filter_map(|(id, host)| {
-            let row = self.row_of(&cx, id, host)?;
+        let host_table_rows = verified.filter_map(|(id, host)| {
+            let row = self.host_table_row(&cx, id, host)?;
             while previous_rows.next_if(|old| old.card.id < id).is_some() {}
             Some(previous_rows.next_if(|old| ***old == row).map_or_else(|| Arc::new(row), Arc::clone))
         });
-        rows.collect()
+        host_table_rows.collect()
     }
 
     /// The local metadata and report, for tests of malicious members.
@@ -76,7 +76,7 @@ impl Node {
     #[must_use]
     pub fn row(&self, now: Timestamp, id: NodeId) -> Option<Row> {
         let host = self.roster.get(id).filter(|host| host.is_verified())?;
-        self.row_of(&self.context(now), id, host)
+        self.host_table_row(&self.context(now), id, host)
     }
 
     /// The local host's id.
@@ -111,8 +111,8 @@ impl Node {
 
     /// Whether reports mark this host as unavailable because it hears no peer.
     #[must_use]
-    pub fn reports_isolation(&self) -> bool {
-        self.components.local_host.reports_isolation()
+    pub fn advertises_isolation(&self) -> bool {
+        self.components.local_host.advertises_isolation()
     }
 
     /// Whether the node is isolated or has heard no member since `since`.

@@ -13,15 +13,20 @@ impl Node {
             |id: &NodeId| self.roster.is_verified(*id) && self.roster.session_of(*id) == Some(sender.session);
         match sender.member.filter(is_verified_sender) {
             Some(id) => self.roster.socket_of(id).map(|address| address.ip()),
-            None => self.components.validator.is_validated(sender).then(|| sender.address.ip().to_canonical()),
+            None => self.components.address_validator.is_validated(sender).then(|| sender.address.ip().to_canonical()),
         }
     }
 
     /// Records that a member at `voucher` reported `id`.
-    pub(super) fn record_peer_confirmation(&mut self, now: Timestamp, id: NodeId, voucher: Option<IpAddr>) {
-        let Some(voucher) = voucher.filter(|voucher| self.roster.is_new_confirming_peer(id, *voucher)) else { return };
-        if self.with_components(now, |components, cx, _| components.corroboration.try_consume_vouch_quota(cx, voucher))
-            && self.roster.add_peer_confirmation(id, voucher)
+    pub(super) fn record_peer_confirmation(&mut self, now: Timestamp, id: NodeId, confirming_peer: Option<IpAddr>) {
+        let Some(confirming_peer) =
+            confirming_peer.filter(|confirming_peer| self.roster.is_new_confirming_peer(id, *confirming_peer))
+        else {
+            return;
+        };
+        if self.with_components(now, |components, cx, _| {
+            components.host_verifier.try_consume_confirmation_quota(cx, confirming_peer)
+        }) && self.roster.add_peer_confirmation(id, confirming_peer)
         {
             self.mark_verified(id);
         }
@@ -35,36 +40,37 @@ impl Node {
     }
 
     fn mark_verified(&mut self, id: NodeId) {
-        self.components.corroboration.remove_host(id);
+        self.components.host_verifier.remove_host(id);
         self.live_set.invalidate();
     }
 
     /// Treats a matching digest as vouching for every metadata record that it covered.
     pub(super) fn confirm_hosts_in_digest(&mut self, now: Timestamp, sender: &Sender) {
-        if let Some(compared_at) = self.components.corroboration.take_digest_comparison(sender.session) {
-            self.confirm_covered_hosts(now, sender, |_, first_seen| first_seen <= compared_at);
+        if let Some(compared_at) = self.components.host_verifier.take_digest_comparison(sender.session) {
+            self.confirm_hosts_known_to_sender(now, sender, |_, first_seen| first_seen <= compared_at);
         }
     }
 
     /// Treats matching buckets as vouching for their metadata records.
     pub(super) fn confirm_hosts_in_equal_buckets(&mut self, now: Timestamp, sender: &Sender, differing: &[usize]) {
-        self.confirm_covered_hosts(now, sender, |id, _| !is_in_buckets(id, differing));
+        self.confirm_hosts_known_to_sender(now, sender, |id, _| !is_in_buckets(id, differing));
     }
 
-    fn confirm_covered_hosts(
+    fn confirm_hosts_known_to_sender(
         &mut self,
         now: Timestamp,
         sender: &Sender,
-        is_covered: impl Fn(NodeId, Timestamp) -> bool,
+        is_known_to_sender: impl Fn(NodeId, Timestamp) -> bool,
     ) {
-        let voucher = self.confirming_peer_address(sender).filter(|_| !self.components.corroboration.is_empty());
-        if voucher.is_some() {
+        let confirming_peer =
+            self.confirming_peer_address(sender).filter(|_| !self.components.host_verifier.is_empty());
+        if confirming_peer.is_some() {
             let session_first_seen = |id: NodeId| self.roster.get(id).map(|host| host.session_first_seen());
-            let unverified = self.components.corroboration.unverified();
-            let covered_hosts: Vec<NodeId> = unverified
-                .filter(|id| session_first_seen(*id).is_some_and(|first_seen| is_covered(*id, first_seen)))
+            let unverified = self.components.host_verifier.unverified();
+            let hosts_known_to_sender: Vec<NodeId> = unverified
+                .filter(|id| session_first_seen(*id).is_some_and(|first_seen| is_known_to_sender(*id, first_seen)))
                 .collect();
-            covered_hosts.into_iter().for_each(|id| self.record_peer_confirmation(now, id, voucher));
+            hosts_known_to_sender.into_iter().for_each(|id| self.record_peer_confirmation(now, id, confirming_peer));
         }
     }
 }

@@ -27,7 +27,7 @@ const FAST_SYNC_DURATION: Duration = Duration::from_secs(10);
 const FAST_SYNC_SPEEDUP: u32 = 10;
 
 /// If more than one bucket in this many differs, as after a partition, the initial sync restarts.
-const RESYNC_BUCKET_COUNT_DIVISOR: usize = 8;
+const FULL_RESYNC_THRESHOLD_DIVISOR: usize = 8;
 
 /// Metadata records per full response, which spans several datagrams.
 const FULL_RESPONSE_RECORDS: usize = 28;
@@ -44,9 +44,9 @@ const SMALL_RESPONSE_REFILL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Peers suggested to a new host when we are overloaded, so that a cold start spreads out instead of queueing at the
 /// seeds.
-const PEERS_PER_REFERRAL: usize = 2;
-const REFERRAL_BURST: u32 = 500;
-const REFERRAL_REFILL_INTERVAL: Duration = Duration::from_millis(1);
+const SUGGESTED_PEERS_PER_REPLY: usize = 2;
+const PEER_SUGGESTION_BURST: u32 = 500;
+const PEER_SUGGESTION_REFILL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Maximum ids remembered as rejected by `valid_ips` or for lack of room.
 const REJECTED_IDS_MAX: usize = 1_024;
@@ -89,7 +89,7 @@ pub(crate) struct DigestSync {
     fast_sync_until: Timestamp,
     full_response_rate_limit: TokenBucket,
     small_response_rate_limit: TokenBucket,
-    referral_rate_limit: TokenBucket,
+    peer_suggestion_rate_limit: TokenBucket,
     rejected_hosts: BTreeMap<NodeId, Timestamp>,
     /// Backoff of peers whose recent comparisons yielded nothing.
     backoffs: BTreeMap<NodeId, PeerBackoff>,
@@ -183,32 +183,38 @@ pub(crate) fn table_digest(cx: &GossipContext) -> u64 {
 
 /// The buckets whose hashes differ from ours.
 pub(crate) fn differing_buckets(cx: &GossipContext, hashes: &[u32]) -> Vec<usize> {
-    mismatched_buckets(cx, DigestScope::AllStored, hashes)
+    differing_buckets_in_scope(cx, DigestScope::AllStored, hashes)
 }
 
 /// Excludes buckets that differ only by our unverified hosts, since the peer has nothing new in them.
 pub(crate) fn buckets_with_new_records(cx: &GossipContext, hashes: &[u32], differing: Vec<usize>) -> Vec<usize> {
-    let mismatched = mismatched_buckets(cx, DigestScope::VerifiedAndRequester(None), hashes);
+    let mismatched = differing_buckets_in_scope(cx, DigestScope::VerifiedAndRequester(None), hashes);
     differing.into_iter().filter(|bucket| mismatched.contains(bucket)).collect()
 }
 
-fn mismatched_buckets(cx: &GossipContext, scope: DigestScope, hashes: &[u32]) -> Vec<usize> {
+fn differing_buckets_in_scope(cx: &GossipContext, scope: DigestScope, hashes: &[u32]) -> Vec<usize> {
     let local_hashes = truncate_hashes(&bucket_hashes(cx, scope));
     (0..Message::BUCKETS).filter(|index| hashes.get(*index) != local_hashes.get(*index)).collect()
 }
 
 /// Whether enough buckets differ to restart the initial sync.
 pub(crate) fn needs_full_resync(differing: &[usize]) -> bool {
-    differing.len() > Message::BUCKETS / RESYNC_BUCKET_COUNT_DIVISOR
+    differing.len() > Message::BUCKETS / FULL_RESYNC_THRESHOLD_DIVISOR
 }
 
 /// Responds to a peer's digest.
-pub(crate) fn handle_digest(cx: &GossipContext, sender: &Sender, hash: u64, confirm: bool, out: &mut Effects) {
+pub(crate) fn handle_digest(
+    cx: &GossipContext,
+    sender: &Sender,
+    hash: u64,
+    wants_reply_on_match: bool,
+    out: &mut Effects,
+) {
     let requester = cx.reply_destination(sender);
     let local_hashes = bucket_hashes(cx, DigestScope::VerifiedAndRequester(sender.member));
     if combine_hashes(&local_hashes) != hash {
         out.push(Effect::Send(requester, Message::Buckets { hashes: truncate_hashes(&local_hashes) }));
-    } else if confirm {
+    } else if wants_reply_on_match {
         out.push(Effect::Send(requester, Message::Agree));
     }
 }
@@ -221,7 +227,7 @@ impl DigestSync {
             fast_sync_until: now,
             full_response_rate_limit: TokenBucket::new(now, FULL_RESPONSE_BURST, FULL_RESPONSE_REFILL_INTERVAL),
             small_response_rate_limit: TokenBucket::new(now, SMALL_RESPONSE_BURST, SMALL_RESPONSE_REFILL_INTERVAL),
-            referral_rate_limit: TokenBucket::new(now, REFERRAL_BURST, REFERRAL_REFILL_INTERVAL),
+            peer_suggestion_rate_limit: TokenBucket::new(now, PEER_SUGGESTION_BURST, PEER_SUGGESTION_REFILL_INTERVAL),
             rejected_hosts: BTreeMap::new(),
             backoffs: BTreeMap::new(),
         }
@@ -267,7 +273,7 @@ impl DigestSync {
         cx: &GossipContext,
         rng: &mut SeededRng,
         peer_selector: &PeerSelector,
-        confirm: bool,
+        wants_reply_on_match: bool,
         out: &mut Effects,
     ) {
         if self.deadline > cx.now {
@@ -284,7 +290,10 @@ impl DigestSync {
             let Some(peer) = self.peer_order.next_peer(cx, rng, peer_selector) else { return };
             if cx.roster.get(peer).is_some() && !self.is_backed_off(cx.now, peer) {
                 let hash = table_digest(cx);
-                return out.push(Effect::Send(Destination::Member(peer), Message::CardHash { hash, confirm }));
+                return out.push(Effect::Send(
+                    Destination::Member(peer),
+                    Message::CardHash { hash, confirm: wants_reply_on_match },
+                ));
             }
         }
     }
@@ -356,8 +365,8 @@ impl DigestSync {
     ) {
         let MetadataRequest { requester, member, from, to, known } = *request;
         let Some(size) = self.allowed_response_size(cx.now, requester) else {
-            let needs_referral = known.iter().all(|known| known.id != cx.local_id);
-            return if needs_referral {
+            let should_suggest_peers = known.iter().all(|known| known.id != cx.local_id);
+            return if should_suggest_peers {
                 self.suggest_other_peers(cx, rng, requester, out)
             } else {
                 out.push(Effect::Send(requester, Message::Busy))
@@ -367,13 +376,13 @@ impl DigestSync {
         let requester_versions: BTreeMap<NodeId, Version> =
             known.iter().map(|known| (known.id, known.version)).collect();
         let mut missing = Vec::new();
-        let mut absence_records = Vec::new();
+        let mut departures_and_suspicions = Vec::new();
         for (id, host) in cx.roster.range(from, to) {
             let requester_version = requester_versions.get(&id).copied().unwrap_or_default();
             if host.has_left() && requester_versions.contains_key(&id) {
-                absence_records.extend(cx.roster.departure_of(cx.now, id));
+                departures_and_suspicions.extend(cx.roster.departure_of(cx.now, id));
             } else if host.is_suspected() && requester_versions.contains_key(&id) {
-                absence_records.extend(cx.roster.suspicion_of(cx.now, id));
+                departures_and_suspicions.extend(cx.roster.suspicion_of(cx.now, id));
             } else if host.metadata_version() > requester_version
                 && is_in_digest(cx, id, host)
                 && host.is_verified()
@@ -404,7 +413,7 @@ impl DigestSync {
             }
         }
         let mut records = cx.roster.metadata_and_reports(cx.now, missing);
-        records.extend(absence_records);
+        records.extend(departures_and_suspicions);
         out.extend(size.build_response(requester, records));
     }
 
@@ -433,17 +442,18 @@ impl DigestSync {
         requester: Destination,
         out: &mut Effects,
     ) {
-        if !self.referral_rate_limit.try_take(cx.now) {
+        if !self.peer_suggestion_rate_limit.try_take(cx.now) {
             return;
         }
-        let mut referred_ids = BTreeSet::from([cx.local_id]);
-        referred_ids.extend((0..PEERS_PER_REFERRAL).filter_map(|_| rng.choose(&cx.live_set.live_ids).copied()));
+        let mut suggested_peer_ids = BTreeSet::from([cx.local_id]);
+        suggested_peer_ids
+            .extend((0..SUGGESTED_PEERS_PER_REPLY).filter_map(|_| rng.choose(&cx.live_set.live_ids).copied()));
         if let Destination::Member(id) = requester {
-            referred_ids.remove(&id);
+            suggested_peer_ids.remove(&id);
         }
         out.push(Effect::Send(
             requester,
-            Message::Found { records: cx.roster.metadata_and_reports(cx.now, referred_ids) },
+            Message::Found { records: cx.roster.metadata_and_reports(cx.now, suggested_peer_ids) },
         ));
     }
 }

@@ -26,7 +26,7 @@ const SCANS_PER_INTERVAL: u32 = 12;
 const OVERDUE_PERCENT_OF_INTERVAL: u32 = 135;
 
 /// Maximum percentage of hosts per request, so that one peer does not send the whole table after an outage.
-const REQUEST_PERCENT_OF_LIVE_HOSTS: usize = 40;
+const HOSTS_PER_REQUEST_PERCENT_MAX: usize = 40;
 
 /// Exponential backoff for metadata requests. Responses can be lost, but a constantly changing metadata record must not
 /// cause constant requests.
@@ -144,7 +144,7 @@ impl ReportRepair {
         if overdue.is_empty() && missing_metadata.is_empty() {
             return;
         }
-        if let Some(owner) = self.pick_direct_request(cx, &mut overdue, peer_selector) {
+        if let Some(owner) = self.take_host_to_ask_directly(cx, &mut overdue, peer_selector) {
             let to = Destination::Member(owner.id);
             out.push(Effect::Send(to, Message::Look { known: vec![owner] }));
         }
@@ -158,7 +158,7 @@ impl ReportRepair {
     }
 
     /// Removes from `overdue` one host whose reports are repeatedly missed, to be asked directly.
-    fn pick_direct_request(
+    fn take_host_to_ask_directly(
         &mut self,
         cx: &GossipContext,
         overdue: &mut Vec<KnownVersion>,
@@ -229,7 +229,7 @@ fn overdue_reports(cx: &GossipContext, rng: &mut SeededRng) -> Vec<KnownVersion>
             overdue.push(KnownVersion { id, version: host.version() });
         }
     }
-    let max_count = (cx.live_set.live_ids.len() * REQUEST_PERCENT_OF_LIVE_HOSTS / 100).max(1);
+    let max_count = (cx.live_set.live_ids.len() * HOSTS_PER_REQUEST_PERCENT_MAX / 100).max(1);
     if overdue.len() > max_count {
         rng.shuffle(&mut overdue);
         overdue.truncate(max_count);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn overdue_report_is_requested_after_1_35_intervals() {
+    fn report_older_than_135_percent_of_interval_is_requested() {
         let mut fixture = Fixture::new(2);
         fixture.advance_millis(27_000);
         assert_eq!(first_scan_effects(&fixture), []);

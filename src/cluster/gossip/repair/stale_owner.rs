@@ -23,7 +23,7 @@ pub(crate) struct StaleRecordNotifier {
 
 impl StaleRecordNotifier {
     /// Notifies the owner of `record_ref` that we hold `version`.
-    pub fn notify(
+    pub fn notify_record_owner(
         &mut self,
         cx: &GossipContext,
         sender: &Sender,
@@ -77,13 +77,13 @@ mod tests {
             (Version { incarnation: 7, sequence: 3 }, StaleRecordNotifier::default(), Effects::new());
         for (millis, expected_notices) in [(0, 1), (999, 1), (1, 2)] {
             fixture.advance_millis(millis);
-            owners.notify(&fixture.context(), &sender, &record_ref, version, &mut out);
+            owners.notify_record_owner(&fixture.context(), &sender, &record_ref, version, &mut out);
             assert_eq!(out.len(), expected_notices, "{millis}");
         }
         assert_eq!(out[0], Effect::Send(Destination::Member(id), Message::YourVersion { version }));
         fixture.advance_millis(1_000);
         let session = SessionId::from_entropy(99);
-        owners.notify(&fixture.context(), &Sender { session, ..sender }, &record_ref, version, &mut out);
+        owners.notify_record_owner(&fixture.context(), &Sender { session, ..sender }, &record_ref, version, &mut out);
         let destination = Destination::Stranger { address, session };
         assert_eq!(out[2], Effect::Send(destination, Message::YourVersion { version }));
     }

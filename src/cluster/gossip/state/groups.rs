@@ -83,7 +83,7 @@ pub(crate) fn group_index_ranges(live_ids: &[NodeId], prefix_bits: u8) -> impl I
 }
 
 /// The members of `live_ids` (sorted) in the group of `id`.
-pub(crate) fn members(live_ids: &[NodeId], id: NodeId, prefix_bits: u8) -> &[NodeId] {
+pub(crate) fn group_members(live_ids: &[NodeId], id: NodeId, prefix_bits: u8) -> &[NodeId] {
     let start = live_ids.partition_point(|other| group_number(*other, prefix_bits) < group_number(id, prefix_bits));
     let end = live_ids.partition_point(|other| group_number(*other, prefix_bits) <= group_number(id, prefix_bits));
     &live_ids[start..end]
@@ -123,9 +123,9 @@ mod tests {
             let indices: Vec<usize> = group_index_ranges(&ids, prefix_bits).flatten().collect();
             assert_eq!(indices, (0..100).collect::<Vec<_>>());
         }
-        assert_eq!(members(&ids, ids[50], 4).len(), 7);
-        assert_eq!(members(&ids, ids[50], 48), &[ids[50]]);
-        assert_eq!(members(&ids, ids[50], 0).len(), 100);
-        assert!(members(&ids, ids[50], 4).iter().all(|id| common_prefix_bits(*id, ids[50]) >= 4));
+        assert_eq!(group_members(&ids, ids[50], 4).len(), 7);
+        assert_eq!(group_members(&ids, ids[50], 48), &[ids[50]]);
+        assert_eq!(group_members(&ids, ids[50], 0).len(), 100);
+        assert!(group_members(&ids, ids[50], 4).iter().all(|id| common_prefix_bits(*id, ids[50]) >= 4));
     }
 }

@@ -49,7 +49,7 @@ impl IncarnationClock {
     }
 
     /// Whether every peer with a roughly correct clock rejects `incarnation`, so that it need not be superseded.
-    pub fn is_implausible(self, now: Timestamp, incarnation: u64) -> bool {
+    pub fn is_incarnation_too_high(self, now: Timestamp, incarnation: u64) -> bool {
         incarnation > self.max_incarnation(now).saturating_add(INCARNATION_LIMIT_MARGIN.as_secs())
     }
 
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn incarnation_limit_is_one_year_ahead_once_clock_is_set() {
+    fn max_incarnation_is_unix_time_plus_year_if_clock_is_set() {
         let (start, year) = (Timestamp::ZERO, 365 * 86_400);
         let later = start.after(Duration::from_secs(100));
         assert_eq!(

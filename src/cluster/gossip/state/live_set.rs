@@ -27,7 +27,7 @@ pub(crate) struct LiveSet {
     /// Verified fresh, late and suspect hosts, including the local one, in ring order.
     pub live_ids: Vec<NodeId>,
     /// `live_ids` without suspect and unreachable hosts. Watchers and helpers come from here.
-    pub ring: Vec<NodeId>,
+    pub responsive_ids: Vec<NodeId>,
     /// The group prefix length.
     pub prefix_bits: u8,
     /// The median interval of the live hosts.
@@ -64,7 +64,7 @@ impl LiveSet {
     pub fn new(now: Timestamp, interval: Duration) -> Self {
         Self {
             live_ids: Vec::new(),
-            ring: Vec::new(),
+            responsive_ids: Vec::new(),
             prefix_bits: groups::DIRECT_MODE_PREFIX_BITS,
             median_interval: interval,
             counts: StateCounts::default(),
@@ -139,10 +139,10 @@ impl LiveSet {
             let next_grace_end = grace_ends.filter(|end| *end > now).min();
             earliest_grace_end = next_grace_end.into_iter().fold(earliest_grace_end, Timestamp::min);
             if tracked.logged_state != Some(state) && !(state == HostState::Suspect && next_grace_end.is_some()) {
-                let accuser = host.suspicion.as_ref().map(|stored| stored.record.by);
+                let suspecting_host = host.suspicion.as_ref().map(|stored| stored.record.by);
                 let logged_state = tracked.logged_state.replace(state);
                 changes.events.extend(
-                    transition_event(&metadata.record, logged_state, state, accuser).filter(|_| id != local_id),
+                    transition_event(&metadata.record, logged_state, state, suspecting_host).filter(|_| id != local_id),
                 );
             }
             let is_absent = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
@@ -154,7 +154,7 @@ impl LiveSet {
             if matches!(state, HostState::Fresh | HostState::Late | HostState::Suspect) {
                 live_set.live_ids.push(id);
                 if state != HostState::Suspect && !is_unreachable(id) {
-                    live_set.ring.push(id);
+                    live_set.responsive_ids.push(id);
                 }
                 intervals.push(host.interval());
             }
@@ -193,7 +193,7 @@ fn transition_event(
     metadata: &HostMetadata,
     logged_state: Option<HostState>,
     state: HostState,
-    accuser: Option<NodeId>,
+    suspecting_host: Option<NodeId>,
 ) -> Option<Event> {
     let (name, address) = (metadata.name.clone(), metadata.endpoint.socket());
     let was_live = matches!(logged_state, Some(HostState::Fresh | HostState::Late | HostState::Suspect));
@@ -203,7 +203,9 @@ fn transition_event(
         }
         HostState::Fresh | HostState::Late if was_live => None,
         HostState::Fresh | HostState::Late => Some(Event::Joined { name, address }),
-        HostState::Suspect => accuser.map(|accuser| Event::Suspected { name, address, accuser }),
+        HostState::Suspect => {
+            suspecting_host.map(|suspecting_host| Event::Suspected { name, address, accuser: suspecting_host })
+        }
         HostState::Left if was_live => Some(Event::Left { name, address }),
         HostState::Dead if was_live => Some(Event::Lost { name, address }),
         HostState::Left | HostState::Dead => None,

@@ -177,9 +177,9 @@ impl Host {
     /// Whether an unrefuted suspicion is stored.
     pub fn has_unrefuted_suspicion(&self) -> bool {
         let is_unrefuted = |stored: &StoredRecord<Suspicion>| {
-            let is_accused_version = self.suspected_version == Some(self.version())
+            let is_suspected_version = self.suspected_version == Some(self.version())
                 && self.version().incarnation >= self.metadata_version().incarnation;
-            is_accused_version
+            is_suspected_version
                 || self
                     .newest_record_at()
                     .is_none_or(|created_at| created_at <= stored.created_at.before(SUSPICION_TIME_TOLERANCE))
@@ -394,7 +394,7 @@ impl Roster {
     }
 
     /// Updates the local host's entry.
-    pub fn update_local(&mut self, id: NodeId, update: impl FnOnce(&mut Host)) {
+    pub fn update_local_host(&mut self, id: NodeId, update: impl FnOnce(&mut Host)) {
         let host = self.hosts.get_or_insert_with(id, Host::default);
         host.verification = VerificationState::Verified;
         update(host);
@@ -413,21 +413,24 @@ impl Roster {
 
     /// Whether `voucher` adds evidence: `id` is unverified, is at another address, and has not been vouched for from
     /// there.
-    pub fn is_new_confirming_peer(&self, id: NodeId, voucher: IpAddr) -> bool {
+    pub fn is_new_confirming_peer(&self, id: NodeId, confirming_peer: IpAddr) -> bool {
         let is_new = |host: &Host| {
             host.verification != VerificationState::Verified
-                && host.verification != VerificationState::VouchedBy(voucher)
+                && host.verification != VerificationState::VouchedBy(confirming_peer)
         };
-        self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != voucher)
+        self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != confirming_peer)
     }
 
     /// Records that a member at `voucher` vouches for `id`. Returns whether this verifies it.
-    pub fn add_peer_confirmation(&mut self, id: NodeId, voucher: IpAddr) -> bool {
-        let is_new_confirming_peer = self.is_new_confirming_peer(id, voucher);
+    pub fn add_peer_confirmation(&mut self, id: NodeId, confirming_peer: IpAddr) -> bool {
+        let is_new_confirming_peer = self.is_new_confirming_peer(id, confirming_peer);
         let Some(host) = self.hosts.get_mut(id).filter(|_| is_new_confirming_peer) else { return false };
         let is_second_confirmation = host.verification != VerificationState::Unverified;
-        host.verification =
-            if is_second_confirmation { VerificationState::Verified } else { VerificationState::VouchedBy(voucher) };
+        host.verification = if is_second_confirmation {
+            VerificationState::Verified
+        } else {
+            VerificationState::VouchedBy(confirming_peer)
+        };
         is_second_confirmation
     }
 
@@ -436,14 +439,14 @@ impl Roster {
     }
 
     /// The hosts that are known at `address`.
-    pub fn hosts_at(&self, address: IpAddr) -> impl Iterator<Item = NodeId> {
+    pub fn hosts_at_address(&self, address: IpAddr) -> impl Iterator<Item = NodeId> {
         let entries = self.by_address.range((address, NodeId::from_u64(0))..);
         entries.take_while(move |(entry_address, _)| *entry_address == address).map(|(_, id)| *id)
     }
 
     /// Whether `address` has reached its host limit.
     pub fn is_address_at_host_limit(&self, address: IpAddr) -> bool {
-        self.hosts_at(address).count() >= HOSTS_PER_ADDRESS_MAX
+        self.hosts_at_address(address).count() >= HOSTS_PER_ADDRESS_MAX
     }
 
     /// Merges one record created at `created_at`.
@@ -476,7 +479,7 @@ impl Roster {
 
     /// The merged records without local arrival metadata.
     #[cfg(test)]
-    pub fn merged_records(&self) -> Vec<Host> {
+    pub fn hosts_without_local_state(&self) -> Vec<Host> {
         let strip_local_state = |host: &Host| Host {
             metadata: host.metadata.clone(),
             report: host.report.clone(),

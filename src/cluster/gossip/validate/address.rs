@@ -28,7 +28,7 @@ const VALIDATIONS_MAX: usize = 4_096;
 const PENDING_METADATA_MAX: usize = 1_024;
 
 /// Ring neighbours on each side that echo a third-party metadata record to its owner.
-const ECHOING_NEIGHBOURS_PER_SIDE: usize = 3;
+const METADATA_ECHO_PEERS_PER_SIDE: usize = 3;
 
 /// Pending validations and cached results.
 #[derive(Clone, Debug, Default)]
@@ -88,7 +88,7 @@ impl AddressValidator {
         cx: &GossipContext,
         created_at: Timestamp,
         metadata: &HostMetadata,
-        voucher: Option<IpAddr>,
+        confirming_peer: Option<IpAddr>,
         out: &mut Effects,
     ) -> bool {
         let address = metadata.endpoint.socket();
@@ -115,7 +115,7 @@ impl AddressValidator {
                         || cx.other_hosts_at(address, metadata.id).any(|id| is_available(cx, id)))
             }
             Some(ValidationResult::Responded(_)) | None => {
-                self.validate(
+                self.start_address_validation(
                     cx.now,
                     address,
                     Some(StoredRecord { created_at, record: Box::new(metadata.clone()) }),
@@ -124,7 +124,7 @@ impl AddressValidator {
                 self.validations
                     .get_mut(&address)
                     .into_iter()
-                    .for_each(|validation| validation.add_confirming_peer(voucher));
+                    .for_each(|validation| validation.add_confirming_peer(confirming_peer));
                 self.validate_unverified_hosts(cx, address.ip(), out);
                 true
             }
@@ -134,15 +134,15 @@ impl AddressValidator {
     /// Validates the unverified hosts at a full address.
     fn validate_unverified_hosts(&mut self, cx: &GossipContext, address: IpAddr, out: &mut Effects) {
         if cx.roster.is_address_at_host_limit(address) {
-            let hosts_at_address = cx.roster.hosts_at(address);
+            let hosts_at_address = cx.roster.hosts_at_address(address);
             let unverified = hosts_at_address.filter(|id| !cx.roster.is_verified(*id));
             let addresses: Vec<SocketAddr> = unverified.filter_map(|id| cx.roster.socket_of(id)).collect();
-            addresses.into_iter().for_each(|address| self.validate(cx.now, address, None, out));
+            addresses.into_iter().for_each(|address| self.start_address_validation(cx.now, address, None, out));
         }
     }
 
     /// Starts validating `address`, or schedules it for when the cached result expires.
-    pub fn validate(
+    pub fn start_address_validation(
         &mut self,
         now: Timestamp,
         address: SocketAddr,
@@ -191,7 +191,7 @@ impl AddressValidator {
 
     /// The unverified host at `address` to evict first.
     pub fn eviction_candidate(cx: &GossipContext, address: IpAddr) -> Option<NodeId> {
-        let unverified = cx.roster.hosts_at(address).filter_map(|id| {
+        let unverified = cx.roster.hosts_at_address(address).filter_map(|id| {
             let host = cx.roster.get(id).filter(|host| id != cx.local_id && !host.is_verified())?;
             Some((host.last_heard, host.session_first_seen(), id))
         });
@@ -216,7 +216,7 @@ impl AddressValidator {
 
     /// Handles any welcome. Releases the held metadata record if its session matches; otherwise the metadata may be
     /// forged, and ring neighbours echo it to the responder.
-    pub fn handle_welcome(
+    pub fn handle_hello_reply(
         &mut self,
         cx: &GossipContext,
         address: SocketAddr,
@@ -228,7 +228,7 @@ impl AddressValidator {
             (validation.result, validation.next_step_at, validation.needs_revalidation) = (result, next_step_at, false);
             let metadata = validation.metadata.take()?;
             if metadata.record.session != session {
-                if is_echo_neighbour(cx, metadata.record.id) {
+                if should_echo_metadata_of(cx, metadata.record.id) {
                     let records = vec![Aged::new(cx.now, metadata.created_at, Record::Card(metadata.record))];
                     out.push(Effect::Send(Destination::Stranger { address, session }, Message::Bundle { records }));
                 }
@@ -296,17 +296,17 @@ impl AddressValidator {
 }
 
 impl AddressValidation {
-    fn add_confirming_peer(&mut self, voucher: Option<IpAddr>) {
-        if !self.confirming_peers.contains(&voucher)
+    fn add_confirming_peer(&mut self, confirming_peer: Option<IpAddr>) {
+        if !self.confirming_peers.contains(&confirming_peer)
             && let Some(empty_slot) = self.confirming_peers.iter_mut().find(|empty_slot| empty_slot.is_none())
         {
-            *empty_slot = voucher;
+            *empty_slot = confirming_peer;
         }
     }
 }
 
 /// Returns the hosts at `address` whose metadata records match the session in a welcome.
-pub(crate) fn hosts_matching_welcome(
+pub(crate) fn hosts_matching_hello_reply(
     cx: &GossipContext,
     address: SocketAddr,
     session: SessionId,
@@ -333,19 +333,19 @@ pub(crate) fn echo_metadata_to_owner(cx: &GossipContext, id: NodeId, destination
 
 /// Echoes a metadata record received from a third party if we are its owner's ring neighbour.
 pub(crate) fn echo_metadata_if_neighbour(cx: &GossipContext, id: NodeId, out: &mut Effects) {
-    if is_echo_neighbour(cx, id) {
+    if should_echo_metadata_of(cx, id) {
         echo_metadata_to_owner(cx, id, Destination::Member(id), out);
     }
 }
 
 /// Whether we are responsible for echoing metadata records to `id`.
-fn is_echo_neighbour(cx: &GossipContext, id: NodeId) -> bool {
-    let ring = &cx.live_set.ring;
+fn should_echo_metadata_of(cx: &GossipContext, id: NodeId) -> bool {
+    let ring = &cx.live_set.responsive_ids;
     let (Ok(index), Ok(local_index)) = (ring.binary_search(&id), ring.binary_search(&cx.local_id)) else {
         return false;
     };
     let distance = index.abs_diff(local_index);
-    distance.min(ring.len() - distance) <= ECHOING_NEIGHBOURS_PER_SIDE && !cx.is_joining
+    distance.min(ring.len() - distance) <= METADATA_ECHO_PEERS_PER_SIDE && !cx.is_joining
 }
 
 #[cfg(test)]
@@ -372,7 +372,7 @@ mod tests {
         // A duplicate causes no second hello.
         assert!(validator.defer_if_metadata_conflicts(&cx, fixture.now, &metadata, None, &mut out));
         assert_eq!(out.len(), 1);
-        let result = validator.handle_welcome(&cx, address, metadata.session, &mut out);
+        let result = validator.handle_hello_reply(&cx, address, metadata.session, &mut out);
         assert_eq!(result.map(|released| *released.metadata.record), Some(metadata.clone()));
         assert!(
             !validator.defer_if_metadata_conflicts(&cx, fixture.now, &metadata, None, &mut out)
@@ -381,14 +381,14 @@ mod tests {
     }
 
     #[test]
-    fn session_mismatch_drops_metadata_and_caches_result() {
+    fn metadata_is_dropped_if_handshake_shows_other_session() {
         let mut fixture = Fixture::new(3);
         let metadata = restarted_metadata(&fixture, 1);
         let owner_session = fixture.roster.session_of(metadata.id).unwrap();
         let (address, mut validator, mut out) =
             (metadata.endpoint.socket(), AddressValidator::default(), Effects::new());
         validator.defer_if_metadata_conflicts(&fixture.context(), fixture.now, &metadata, None, &mut out);
-        assert_eq!(validator.handle_welcome(&fixture.context(), address, owner_session, &mut out), None);
+        assert_eq!(validator.handle_hello_reply(&fixture.context(), address, owner_session, &mut out), None);
         let echo = out.pop();
         assert!(
             matches!(echo, Some(Effect::Send(Destination::Stranger { .. }, _))),
@@ -435,15 +435,18 @@ mod tests {
         let (id, cx) = (fixture.id(1), fixture.context());
         let address = cx.roster.socket_of(id).unwrap();
         let (session, mut out) = (SessionId::from_entropy(99), Effects::new());
-        assert_eq!(hosts_matching_welcome(&cx, address, session, &mut out), []);
+        assert_eq!(hosts_matching_hello_reply(&cx, address, session, &mut out), []);
         let records = vec![cx.roster.metadata_of(cx.now, id).unwrap()];
         let echo = Effect::Send(Destination::Stranger { address, session }, Message::Bundle { records });
         assert_eq!(out, [echo]);
-        assert_eq!(hosts_matching_welcome(&cx, address, cx.roster.session_of(id).unwrap(), &mut Effects::new()), [id]);
+        assert_eq!(
+            hosts_matching_hello_reply(&cx, address, cx.roster.session_of(id).unwrap(), &mut Effects::new()),
+            [id]
+        );
     }
 
     #[test]
-    fn six_nearest_neighbours_echo_metadata_to_its_owner() {
+    fn metadata_is_sent_back_to_owner_by_six_nearest_peers() {
         let fixture = Fixture::new(9);
         let is_echoed = |host: &usize| {
             let mut out = Effects::new();

@@ -28,7 +28,7 @@ pub(crate) fn check_admission(
     was_rejected: bool,
 ) -> AdmissionDecision {
     let host = cx.roster.get(record.id());
-    let expiry = cx.expiry_of(record.id());
+    let expiry = cx.expiry_thresholds_of(record.id());
     let is_live = host.is_some_and(|host| {
         host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.removal_age())
     });
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn own_address_claim_and_unknown_departure_are_rejected() {
+    fn records_with_our_address_or_unknown_leaver_are_rejected() {
         let fixture = Fixture::new(3);
         let local_address_record =
             Record::Card(Box::new(metadata(fixture.host_number(0), NEXT_VERSION, Body::default())));

@@ -17,7 +17,7 @@ use crate::cluster::gossip::state::groups;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// How long to wait for a second voucher before a handshake. This exceeds the relays' batching delay.
-const SECOND_VOUCHER_WAIT: Duration = Duration::from_secs(1);
+const SECOND_CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
 
 /// Rate limit for handshakes with indirectly reported hosts. The burst is half the kernel's neighbour table and exceeds
 /// the contacts needed among 10,000 hosts. A host that contacts us directly is exempt, since it has already sent more
@@ -36,13 +36,13 @@ const HANDSHAKE_RETRY_DELAY: Duration = Duration::from_secs(3);
 const VERIFICATION_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 
 /// A digest is sent shortly after it is computed, so metadata records that arrived within this margin are not covered.
-const DIGEST_COVERAGE_MARGIN: Duration = Duration::from_millis(10);
+const DIGEST_SEND_DELAY_MARGIN: Duration = Duration::from_millis(10);
 
 /// Per minute, a member may vouch for an eighth of the live hosts, and at least eight. An honest relay needs less even
 /// if half the cluster returns at once, and a few colluders cannot fill the table. Further hosts need a handshake.
-const LIVE_HOSTS_PER_ALLOWED_VOUCH: usize = 8;
-const VOUCH_QUOTA_MIN: usize = 8;
-const VOUCH_QUOTA_PERIOD: Duration = Duration::from_secs(60);
+const HOSTS_PER_ALLOWED_CONFIRMATION: usize = 8;
+const CONFIRMATION_QUOTA_MIN: usize = 8;
+const CONFIRMATION_QUOTA_PERIOD: Duration = Duration::from_secs(60);
 
 /// Maximum remembered digest comparisons.
 const DIGEST_COMPARISONS_MAX: usize = 256;
@@ -59,7 +59,7 @@ pub(crate) struct HostVerifier {
     /// For each peer session, the time up to which our digest covered the table.
     digest_comparisons: BTreeMap<SessionId, Timestamp>,
     /// For each member address, the start of its quota period and the remaining quota.
-    vouch_quotas: BTreeMap<IpAddr, (Timestamp, usize)>,
+    confirmation_quotas: BTreeMap<IpAddr, (Timestamp, usize)>,
 }
 
 /// Timers of one unverified host.
@@ -78,7 +78,7 @@ impl HostVerifier {
             rate_limit: TokenBucket::new(now, HANDSHAKE_BURST, HANDSHAKE_REFILL_INTERVAL),
             next_handshake_time: now,
             digest_comparisons: BTreeMap::new(),
-            vouch_quotas: BTreeMap::new(),
+            confirmation_quotas: BTreeMap::new(),
         }
     }
 
@@ -86,40 +86,41 @@ impl HostVerifier {
         self.schedule.first().map(|(next_step_at, _)| *next_step_at.max(&self.next_handshake_time))
     }
 
-    /// Starts verifying a new host or session. `is_first_hand` means that the host contacted us directly.
+    /// Starts verifying a new host or session. `was_heard_directly` means that the host contacted us directly.
     pub fn start_verification(
         &mut self,
         cx: &GossipContext,
         validator: &mut AddressValidator,
         id: NodeId,
-        is_first_hand: bool,
+        was_heard_directly: bool,
         out: &mut Effects,
     ) {
         self.remove_host(id);
         let expires_at = cx.now.after(cx.live_set.median_interval.max(VERIFICATION_TIMEOUT_MIN));
         // Direct mode has no relays to vouch, and a joining host cannot wait.
         let is_handshake_pending =
-            |other| self.unverified.get(&other).is_some_and(|probation| probation.is_handshake_started);
+            |other| self.unverified.get(&other).is_some_and(|timers| timers.is_handshake_started);
         let is_urgent = (cx.is_joining || cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS)
             && (self.unverified.len() < IMMEDIATE_HANDSHAKE_HOST_LIMIT
                 || contacts::should_handshake(cx, id, is_handshake_pending));
-        let is_handshake_started = is_first_hand || is_urgent && self.rate_limit.try_take(cx.now);
+        let is_handshake_started = was_heard_directly || is_urgent && self.rate_limit.try_take(cx.now);
         if is_handshake_started {
             start_handshake(cx, validator, id, out);
         }
-        let next_step_at = cx.now.after(if is_handshake_started { HANDSHAKE_RETRY_DELAY } else { SECOND_VOUCHER_WAIT });
+        let next_step_at =
+            cx.now.after(if is_handshake_started { HANDSHAKE_RETRY_DELAY } else { SECOND_CONFIRMATION_WAIT });
         self.insert(id, VerificationTimers { next_step_at, expires_at, is_handshake_started });
     }
 
     /// Starts a handshake when an indirectly reported host contacts us.
-    pub fn handle_direct_contact(
+    pub fn handle_direct_datagram(
         &mut self,
         cx: &GossipContext,
         validator: &mut AddressValidator,
         id: NodeId,
         out: &mut Effects,
     ) {
-        if let Some(probation) = self.unverified.get(&id).copied().filter(|probation| !probation.is_handshake_started) {
+        if let Some(timers) = self.unverified.get(&id).copied().filter(|timers| !timers.is_handshake_started) {
             start_handshake(cx, validator, id, out);
             self.remove_host(id);
             self.insert(
@@ -127,7 +128,7 @@ impl HostVerifier {
                 VerificationTimers {
                     next_step_at: cx.now.after(HANDSHAKE_RETRY_DELAY),
                     is_handshake_started: true,
-                    ..probation
+                    ..timers
                 },
             );
         }
@@ -135,19 +136,20 @@ impl HostVerifier {
 
     /// Builds one request per group, asking a contact for the reports of hosts that lack a second voucher.
     pub fn build_verification_requests(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<(Destination, Message)> {
-        let waiting = self.unverified.iter().filter(|(_, probation)| !probation.is_handshake_started);
+        let waiting = self.unverified.iter().filter(|(_, timers)| !timers.is_handshake_started);
         let waiting: Vec<NodeId> = waiting.map(|(id, _)| *id).collect();
-        let is_second_voucher = |contact: NodeId, id: NodeId| {
-            cx.roster.socket_of(contact).is_some_and(|address| cx.roster.is_new_confirming_peer(id, address.ip()))
+        let can_add_confirmation = |peer: NodeId, id: NodeId| {
+            cx.roster.socket_of(peer).is_some_and(|address| cx.roster.is_new_confirming_peer(id, address.ip()))
         };
         let groups = waiting.chunk_by(|first, second| contacts::in_same_group(cx, *first, *second));
         let request = |group: &[NodeId]| {
             let random_id = *rng.choose(group)?;
-            let contact =
-                contacts::pick_contact_in_group(cx, rng, random_id, |contact| is_second_voucher(contact, random_id))?;
-            let known = group.iter().filter(|id| is_second_voucher(contact, **id));
+            let peer = contacts::random_direct_peer_in_group(cx, rng, random_id, |peer| {
+                can_add_confirmation(peer, random_id)
+            })?;
+            let known = group.iter().filter(|id| can_add_confirmation(peer, **id));
             let known = known.map(|id| KnownVersion { id: *id, version: Version::default() }).collect();
-            Some((Destination::Member(contact), Message::Look { known }))
+            Some((Destination::Member(peer), Message::Look { known }))
         };
         groups.filter_map(request).collect()
     }
@@ -158,17 +160,17 @@ impl HostVerifier {
         while let Some((next_step_at, id)) =
             self.schedule.first().copied().filter(|(next_step_at, _)| *next_step_at <= cx.now)
         {
-            let Some(probation) = self.unverified.get(&id).copied() else {
+            let Some(timers) = self.unverified.get(&id).copied() else {
                 self.schedule.remove(&(next_step_at, id));
                 continue;
             };
             self.remove_host(id);
-            if probation.is_handshake_started && probation.expires_at <= cx.now {
+            if timers.is_handshake_started && timers.expires_at <= cx.now {
                 timed_out.push(id);
             } else if self.rate_limit.try_take(cx.now) {
                 start_handshake(cx, validator, id, out);
                 // Leave time to respond, however long the rate limit delayed the hello.
-                let expires_at = probation.expires_at.max(cx.now.after(SECOND_VOUCHER_WAIT));
+                let expires_at = timers.expires_at.max(cx.now.after(SECOND_CONFIRMATION_WAIT));
                 self.insert(
                     id,
                     VerificationTimers {
@@ -177,10 +179,10 @@ impl HostVerifier {
                         is_handshake_started: true,
                     },
                 );
-            } else if probation.is_handshake_started {
-                self.insert(id, VerificationTimers { next_step_at: probation.expires_at, ..probation });
+            } else if timers.is_handshake_started {
+                self.insert(id, VerificationTimers { next_step_at: timers.expires_at, ..timers });
             } else {
-                self.insert(id, probation);
+                self.insert(id, timers);
                 self.next_handshake_time = self.rate_limit.next_token_time();
                 break;
             }
@@ -190,23 +192,23 @@ impl HostVerifier {
 
     /// Stops tracking a host that was verified or removed.
     pub fn remove_host(&mut self, id: NodeId) {
-        if let Some(probation) = self.unverified.remove(&id) {
-            self.schedule.remove(&(probation.next_step_at, id));
+        if let Some(timers) = self.unverified.remove(&id) {
+            self.schedule.remove(&(timers.next_step_at, id));
         }
     }
 
     /// Charges one host to the quota of `voucher`. There is no quota during the initial sync.
-    pub fn try_consume_vouch_quota(&mut self, cx: &GossipContext, voucher: IpAddr) -> bool {
-        let is_expired = |period_start: Timestamp| cx.now.since(period_start) >= VOUCH_QUOTA_PERIOD;
+    pub fn try_consume_confirmation_quota(&mut self, cx: &GossipContext, voucher: IpAddr) -> bool {
+        let is_expired = |period_start: Timestamp| cx.now.since(period_start) >= CONFIRMATION_QUOTA_PERIOD;
         if cx.is_joining {
             return true;
         }
-        if self.vouch_quotas.len() >= DIGEST_COMPARISONS_MAX {
-            self.vouch_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
+        if self.confirmation_quotas.len() >= DIGEST_COMPARISONS_MAX {
+            self.confirmation_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
         }
         // The quota is fixed at the start of the period, so fake hosts cannot increase it.
-        let quota = (cx.live_set.live_ids.len() / LIVE_HOSTS_PER_ALLOWED_VOUCH).max(VOUCH_QUOTA_MIN);
-        let (period_start, remaining) = self.vouch_quotas.entry(voucher).or_insert((cx.now, quota));
+        let quota = (cx.live_set.live_ids.len() / HOSTS_PER_ALLOWED_CONFIRMATION).max(CONFIRMATION_QUOTA_MIN);
+        let (period_start, remaining) = self.confirmation_quotas.entry(voucher).or_insert((cx.now, quota));
         if is_expired(*period_start) {
             (*period_start, *remaining) = (cx.now, quota);
         }
@@ -230,7 +232,7 @@ impl HostVerifier {
         if self.digest_comparisons.len() >= DIGEST_COMPARISONS_MAX {
             self.digest_comparisons.clear();
         }
-        self.digest_comparisons.insert(session, now.before(DIGEST_COVERAGE_MARGIN));
+        self.digest_comparisons.insert(session, now.before(DIGEST_SEND_DELAY_MARGIN));
     }
 
     /// Ends the comparison with `session`, returning the time up to which our digest covered the table.
@@ -243,15 +245,15 @@ impl HostVerifier {
         self.unverified.keys().copied()
     }
 
-    fn insert(&mut self, id: NodeId, probation: VerificationTimers) {
-        self.unverified.insert(id, probation);
-        self.schedule.insert((probation.next_step_at, id));
+    fn insert(&mut self, id: NodeId, timers: VerificationTimers) {
+        self.unverified.insert(id, timers);
+        self.schedule.insert((timers.next_step_at, id));
     }
 }
 
 fn start_handshake(cx: &GossipContext, validator: &mut AddressValidator, id: NodeId, out: &mut Effects) {
     if let Some(address) = cx.roster.socket_of(id) {
-        validator.validate(cx.now, address, None, out);
+        validator.start_address_validation(cx.now, address, None, out);
     }
 }
 
@@ -275,12 +277,12 @@ mod tests {
         (fixture, id)
     }
 
-    fn corroboration(fixture: &Fixture) -> (HostVerifier, AddressValidator, Effects) {
+    fn host_verifier(fixture: &Fixture) -> (HostVerifier, AddressValidator, Effects) {
         (HostVerifier::new(fixture.now), AddressValidator::default(), Effects::new())
     }
 
     #[test]
-    fn host_is_verified_once_two_other_addresses_vouch() {
+    fn host_is_verified_after_two_other_peers_confirm_it() {
         let (mut fixture, id) = fixture();
         let host_address = fixture.roster.socket_of(id).unwrap().ip();
         let [first, second] = [1, 2].map(|host| fixture.roster.socket_of(fixture.id(host)).unwrap().ip());
@@ -293,29 +295,32 @@ mod tests {
     }
 
     #[test]
-    fn verification_handshake_is_delayed_unless_in_direct_mode() {
+    fn handshake_with_new_host_is_delayed_in_large_clusters() {
         let (mut fixture, id) = fixture();
-        let (mut corroboration, mut validator, mut out) = corroboration(&fixture);
-        corroboration.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
-        assert_eq!((&out[..], corroboration.deadline().unwrap().since(fixture.now)), (&[][..], SECOND_VOUCHER_WAIT));
+        let (mut host_verifier, mut validator, mut out) = host_verifier(&fixture);
+        host_verifier.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
+        assert_eq!(
+            (&out[..], host_verifier.deadline().unwrap().since(fixture.now)),
+            (&[][..], SECOND_CONFIRMATION_WAIT)
+        );
         fixture.advance_millis(1_000);
-        assert_eq!(corroboration.tick(&fixture.context(), &mut validator, &mut out), []);
+        assert_eq!(host_verifier.tick(&fixture.context(), &mut validator, &mut out), []);
         let hello = [Effect::SendHello(fixture.roster.socket_of(id).unwrap())];
         assert_eq!(out, hello);
 
         fixture.live_set.prefix_bits = groups::DIRECT_MODE_PREFIX_BITS;
-        let (mut corroboration, mut validator, mut out) = self::corroboration(&fixture);
-        corroboration.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
+        let (mut host_verifier, mut validator, mut out) = self::host_verifier(&fixture);
+        host_verifier.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
         assert_eq!(out, hello);
     }
 
     #[test]
-    fn direct_contact_starts_one_immediate_handshake() {
+    fn datagram_from_unverified_host_starts_one_handshake() {
         let (fixture, id) = fixture();
-        let (mut corroboration, mut validator, mut out) = corroboration(&fixture);
-        corroboration.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
+        let (mut host_verifier, mut validator, mut out) = host_verifier(&fixture);
+        host_verifier.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
         for _ in 0..2 {
-            corroboration.handle_direct_contact(&fixture.context(), &mut validator, id, &mut out);
+            host_verifier.handle_direct_datagram(&fixture.context(), &mut validator, id, &mut out);
             assert_eq!(out, [Effect::SendHello(fixture.roster.socket_of(id).unwrap())]);
         }
     }
@@ -324,34 +329,35 @@ mod tests {
     fn unverified_host_is_removed_after_timeout() {
         let (mut fixture, id) = fixture();
         for responds in [false, true] {
-            let (mut corroboration, mut validator, mut out) = corroboration(&fixture);
-            corroboration.start_verification(&fixture.context(), &mut validator, id, true, &mut out);
+            let (mut host_verifier, mut validator, mut out) = host_verifier(&fixture);
+            host_verifier.start_verification(&fixture.context(), &mut validator, id, true, &mut out);
             if responds {
-                corroboration.remove_host(id);
+                host_verifier.remove_host(id);
             }
             let mut removed = Vec::new();
-            while let Some(deadline) = corroboration.deadline() {
+            while let Some(deadline) = host_verifier.deadline() {
                 fixture.now = deadline;
-                removed.extend(corroboration.tick(&fixture.context(), &mut validator, &mut out));
+                removed.extend(host_verifier.tick(&fixture.context(), &mut validator, &mut out));
             }
             assert_eq!(removed, if responds { vec![] } else { vec![id] });
-            assert!(corroboration.is_empty());
+            assert!(host_verifier.is_empty());
         }
     }
 
     #[test]
-    fn member_can_vouch_for_limited_hosts_per_minute() {
+    fn new_host_confirmations_are_rate_limited_per_peer() {
         for (host_count, quota) in [(5, 8), (64, 8), (200, 25)] {
             let mut fixture = Fixture::new(host_count);
-            let mut corroboration = corroboration(&fixture).0;
+            let mut host_verifier = host_verifier(&fixture).0;
             let [first, second] = [1, 2].map(|host| IpAddr::from([10, 0, 0, host]));
             for (millis, expected) in [(0, quota), (59_999, 0), (1, quota)] {
                 fixture.advance_millis(millis);
-                let allowed_count =
-                    (0..1_000).filter(|_| corroboration.try_consume_vouch_quota(&fixture.context(), first)).count();
+                let allowed_count = (0..1_000)
+                    .filter(|_| host_verifier.try_consume_confirmation_quota(&fixture.context(), first))
+                    .count();
                 assert_eq!(allowed_count, expected, "{host_count} living, after {millis} ms more");
             }
-            assert!(corroboration.try_consume_vouch_quota(&fixture.context(), second));
+            assert!(host_verifier.try_consume_confirmation_quota(&fixture.context(), second));
         }
     }
 }

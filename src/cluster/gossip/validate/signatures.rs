@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::cluster::auth::{HASH_CHAIN_LENGTH, PublishedHashLink, report_mac, verify_metadata, verify_suspicion};
+use crate::cluster::auth::{HASH_CHAIN_LENGTH, PublishedChainHash, report_mac, verify_metadata, verify_suspicion};
 use crate::model::{
     Departure, HashLink, HostMetadata, IdMap, NodeId, Record, Report, Sender, Suspicion, Timestamp, Version,
 };
@@ -19,10 +19,10 @@ use crate::cluster::rate_limit::TokenBucket;
 
 /// Ring successors whose suspicions are accepted. This is twice the number of watchers, because views of the ring
 /// differ.
-const ACCUSING_SUCCESSORS_MAX: usize = 6;
+const PEERS_ALLOWED_TO_SUSPECT_MAX: usize = 6;
 
 /// Maximum reports that an accuser may be behind, which prevents replay of old suspicions.
-const ACCUSER_REPORTS_BEHIND_MAX: u32 = 4;
+const SUSPICION_REPORTS_BEHIND_MAX: u32 = 4;
 
 /// Per-member limit on hash operations: a burst of about a sixth of a CPU second, needed to join a large cluster, then
 /// a sixtieth of a core. Unverified senders share one limit.
@@ -30,7 +30,7 @@ const HASH_RATE_LIMIT_BURST: u32 = 1 << 20;
 const HASHES_REFILL_INTERVAL: Duration = Duration::from_micros(10);
 
 /// The cost of a signature check, in hashes.
-const SIGNATURE_CHECK_COST_HASHES: u32 = 300;
+const TOKENS_PER_SIGNATURE_CHECK: u32 = 300;
 
 /// Maximum number of rate-limited members.
 const RATE_LIMITED_MEMBERS_MAX: usize = 16_384;
@@ -41,7 +41,7 @@ const AGE_ROUNDING_MAX: Duration = Duration::from_millis(500);
 /// Verifies records and tracks each peer's hash chain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecordVerifier {
-    chains: IdMap<HashChainState>,
+    hash_chains: IdMap<HashChainState>,
     /// Rate limits by verified sender address.
     rate_limits: BTreeMap<Option<IpAddr>, TokenBucket>,
 }
@@ -50,11 +50,11 @@ pub(crate) struct RecordVerifier {
 struct HashChainState {
     /// Identifies the chain.
     anchor: HashLink,
-    revealed_link: PublishedHashLink,
+    revealed_hash: PublishedChainHash,
     /// Address of the peer that delivered the latest link.
     delivered_by: IpAddr,
     /// Whether that peer was the owner.
-    is_first_hand: bool,
+    is_from_record_owner: bool,
 }
 
 /// The peer that delivered a record.
@@ -62,13 +62,13 @@ struct HashChainState {
 pub(crate) struct RecordSource<'a> {
     pub sender: &'a Sender,
     /// Its verified address, if any.
-    pub voucher: Option<IpAddr>,
+    pub confirming_peer: Option<IpAddr>,
 }
 
 impl RecordSource<'_> {
     /// The verified address, or else the source address.
     pub fn address(&self) -> IpAddr {
-        self.voucher.unwrap_or(self.sender.address.ip())
+        self.confirming_peer.unwrap_or(self.sender.address.ip())
     }
 }
 
@@ -96,11 +96,11 @@ const GENUINE: Authenticity = Authenticity::Genuine { forger: None };
 impl RecordVerifier {
     /// Drops the state of a host that was removed from the table.
     pub fn remove_host(&mut self, id: NodeId) {
-        self.chains.remove(id);
+        self.hash_chains.remove(id);
     }
 
     /// Authenticates a record created at `created_at`, and fills in a report's incarnation.
-    pub fn verify(
+    pub fn verify_record(
         &mut self,
         cx: &GossipContext,
         source: RecordSource<'_>,
@@ -128,7 +128,7 @@ impl RecordVerifier {
     ) -> Authenticity {
         let is_new = stored.is_none_or(|stored| stored.version <= metadata.version && stored != metadata);
         match &metadata.signed {
-            Some(_) if is_new && !self.try_consume_hash_budget(cx.now, source, SIGNATURE_CHECK_COST_HASHES) => {
+            Some(_) if is_new && !self.try_consume_hash_budget(cx.now, source, TOKENS_PER_SIGNATURE_CHECK) => {
                 Authenticity::Dropped
             }
             Some(signed) if is_new && !verify_metadata(metadata, signed) => Authenticity::Forged,
@@ -154,13 +154,14 @@ impl RecordVerifier {
             (None, None) => return if has_inflated_age(report) { Authenticity::Dropped } else { GENUINE },
             (Some(_), None) | (None, Some(_)) => return Authenticity::MetadataMismatch,
         };
-        let revealed_link = PublishedHashLink { sequence: report.version.sequence, link: chain_link.link };
-        let known_chain = self.chains.get(report.id).copied().filter(|chain| chain.anchor == signed.anchor);
-        let last_link = known_chain.map_or(PublishedHashLink::from_anchor(signed), |chain| chain.revealed_link);
-        let (older, newer) = if revealed_link.sequence > last_link.sequence {
-            (last_link, revealed_link)
+        let revealed_hash = PublishedChainHash { sequence: report.version.sequence, link: chain_link.link };
+        let known_chain = self.hash_chains.get(report.id).copied().filter(|chain| chain.anchor == signed.anchor);
+        let last_revealed_hash =
+            known_chain.map_or(PublishedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
+        let (older, newer) = if revealed_hash.sequence > last_revealed_hash.sequence {
+            (last_revealed_hash, revealed_hash)
         } else {
-            (revealed_link, last_link)
+            (revealed_hash, last_revealed_hash)
         };
         let Some(distance) = older.distance(newer.sequence.into()) else { return Authenticity::MetadataMismatch };
         if !self.try_consume_hash_budget(cx.now, source, distance) {
@@ -175,27 +176,31 @@ impl RecordVerifier {
             return Authenticity::Dropped;
         }
         let stored = host.and_then(|host| host.report.as_ref()).map(|stored| &stored.record);
-        let is_first_hand = source.sender.session == metadata.session;
-        let chain =
-            HashChainState { anchor: signed.anchor, revealed_link, delivered_by: source.address(), is_first_hand };
-        if revealed_link.sequence > last_link.sequence {
+        let is_from_record_owner = source.sender.session == metadata.session;
+        let chain = HashChainState {
+            anchor: signed.anchor,
+            revealed_hash,
+            delivered_by: source.address(),
+            is_from_record_owner,
+        };
+        if revealed_hash.sequence > last_revealed_hash.sequence {
             let previous_report =
-                stored.filter(|stored| known_chain.is_some() && stored.version.sequence == last_link.sequence);
+                stored.filter(|stored| known_chain.is_some() && stored.version.sequence == last_revealed_hash.sequence);
             let is_altered = |stored: &&Report| {
-                stored.link.is_some_and(|revealed_link| revealed_link.mac != report_mac(&next_link, stored))
+                stored.link.is_some_and(|revealed_hash| revealed_hash.mac != report_mac(&next_link, stored))
             };
             let forger = previous_report.filter(is_altered).and(known_chain).map(|chain| chain.delivered_by);
-            self.chains.insert(report.id, chain);
+            self.hash_chains.insert(report.id, chain);
             return Authenticity::Genuine { forger };
         }
         if stored.is_some_and(|stored| stored == report || stored.version > report.version) {
             return GENUINE;
         }
-        match known_chain.filter(|_| is_first_hand) {
+        match known_chain.filter(|_| is_from_record_owner) {
             // Among third-party copies the first wins. The owner's copy overrides it.
             None => Authenticity::Dropped,
-            Some(previous_chain) if !previous_chain.is_first_hand => {
-                self.chains.insert(report.id, chain);
+            Some(previous_chain) if !previous_chain.is_from_record_owner => {
+                self.hash_chains.insert(report.id, chain);
                 Authenticity::Restored { forger: previous_chain.delivered_by }
             }
             // A clone has the same keys. The merge reports the conflict.
@@ -223,13 +228,20 @@ impl RecordVerifier {
         let Version { incarnation, sequence: claimed_sequence } = departure.version;
         let is_final_version = incarnation == metadata.version.incarnation && u64::from(claimed_sequence) == sequence;
         let Some(end) = departure.end.filter(|_| is_final_version) else { return Authenticity::Forged };
-        let last_link = self.chains.get(departure.id).filter(|chain| chain.anchor == signed.anchor);
-        let last_link = last_link.map_or(PublishedHashLink::from_anchor(signed), |chain| chain.revealed_link);
-        if !last_link.distance(sequence).is_some_and(|distance| self.try_consume_hash_budget(cx.now, source, distance))
+        let last_revealed_hash = self.hash_chains.get(departure.id).filter(|chain| chain.anchor == signed.anchor);
+        let last_revealed_hash =
+            last_revealed_hash.map_or(PublishedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
+        if !last_revealed_hash
+            .distance(sequence)
+            .is_some_and(|distance| self.try_consume_hash_budget(cx.now, source, distance))
         {
             return Authenticity::Dropped;
         }
-        if last_link.verify(metadata.session, sequence, &end).is_some() { GENUINE } else { Authenticity::Forged }
+        if last_revealed_hash.verify(metadata.session, sequence, &end).is_some() {
+            GENUINE
+        } else {
+            Authenticity::Forged
+        }
     }
 
     fn verify_suspicion(
@@ -244,9 +256,9 @@ impl RecordVerifier {
             return GENUINE;
         }
         // Only the accuser may renew a suspicion.
-        let is_from_accuser = source.sender.member == Some(suspicion.by);
+        let is_from_suspecting_host = source.sender.member == Some(suspicion.by);
         let stored = cx.roster.get(suspicion.id).and_then(|host| host.suspicion.as_ref());
-        let stored_copy = stored.filter(|stored| stored.record == *suspicion && !is_from_accuser);
+        let stored_copy = stored.filter(|stored| stored.record == *suspicion && !is_from_suspecting_host);
         let incarnation = cx.roster.get(suspicion.id).map(|host| host.version().incarnation);
         if suspicion.by == cx.local_id
             || incarnation > Some(suspicion.version.incarnation)
@@ -258,41 +270,42 @@ impl RecordVerifier {
             return GENUINE;
         }
         match signing_info(suspicion.by) {
-            Some(_) if !self.try_consume_hash_budget(cx.now, source, SIGNATURE_CHECK_COST_HASHES) => {
+            Some(_) if !self.try_consume_hash_budget(cx.now, source, TOKENS_PER_SIGNATURE_CHECK) => {
                 Authenticity::Dropped
             }
-            Some(accuser) if !verify_suspicion(suspicion, &accuser.key) => Authenticity::Forged,
+            Some(suspecting_host) if !verify_suspicion(suspicion, &suspecting_host.key) => Authenticity::Forged,
             Some(_) | None if is_suspicion_stale(cx, suspicion) => Authenticity::Stale,
             // In a partial partition a non-neighbour can be a legitimate watcher.
-            Some(_) if is_ring_successor(cx, suspicion.id, suspicion.by) => GENUINE,
+            Some(_) if is_among_next_hosts_by_id(cx, suspicion.id, suspicion.by) => GENUINE,
             Some(_) | None => Authenticity::FromNonNeighbour,
         }
     }
 
     fn try_consume_hash_budget(&mut self, now: Timestamp, source: RecordSource<'_>, hashes: u32) -> bool {
-        if self.rate_limits.len() >= RATE_LIMITED_MEMBERS_MAX && !self.rate_limits.contains_key(&source.voucher) {
+        if self.rate_limits.len() >= RATE_LIMITED_MEMBERS_MAX && !self.rate_limits.contains_key(&source.confirming_peer)
+        {
             self.rate_limits.retain(|_, rate_limit| !rate_limit.is_full(now));
             if self.rate_limits.len() >= RATE_LIMITED_MEMBERS_MAX {
                 return false;
             }
         }
         let new_bucket = || TokenBucket::new(now, HASH_RATE_LIMIT_BURST, HASHES_REFILL_INTERVAL);
-        self.rate_limits.entry(source.voucher).or_insert_with(new_bucket).try_take_many(now, hashes + 1)
+        self.rate_limits.entry(source.confirming_peer).or_insert_with(new_bucket).try_take_many(now, hashes + 1)
     }
 }
 
 /// Whether all hosts accept a suspicion of `id` raised by `accuser`.
-pub(crate) fn is_accuser_accepted_by_all(cx: &GossipContext, id: NodeId, accuser: NodeId) -> bool {
-    !host_signs_records(cx, id) || is_ring_successor(cx, id, accuser)
+pub(crate) fn is_suspicion_accepted_by_all(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
+    !host_signs_records(cx, id) || is_among_next_hosts_by_id(cx, id, suspecting_host)
 }
 
 /// Whether to reissue an active suspicion that late-arriving reports have made too stale for other hosts. A
 /// non-neighbour's suspicion is never promoted this way.
 pub(crate) fn should_reissue_suspicion(cx: &GossipContext, id: NodeId) -> bool {
     let is_from_neighbour = |stored: &Suspicion| {
-        [stored.by, cx.local_id]
-            .iter()
-            .all(|accuser| host_signs_records(cx, *accuser) && is_ring_successor(cx, id, *accuser))
+        [stored.by, cx.local_id].iter().all(|suspecting_host| {
+            host_signs_records(cx, *suspecting_host) && is_among_next_hosts_by_id(cx, id, *suspecting_host)
+        })
     };
     cx.roster
         .active_suspicion(id)
@@ -303,19 +316,19 @@ fn host_signs_records(cx: &GossipContext, id: NodeId) -> bool {
     cx.roster.get(id).and_then(|host| host.metadata.as_ref()).is_some_and(|stored| stored.record.signed.is_some())
 }
 
-/// Whether `accuser` is among the first [`ACCUSING_SUCCESSORS_MAX`] unsuspected successors of `id`.
-fn is_ring_successor(cx: &GossipContext, id: NodeId, accuser: NodeId) -> bool {
+/// Whether `accuser` is among the first [`PEERS_ALLOWED_TO_SUSPECT_MAX`] unsuspected successors of `id`.
+fn is_among_next_hosts_by_id(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
     let live_ids = &cx.live_set.live_ids;
     let index = live_ids.partition_point(|other| *other <= id);
     let successors = live_ids[index..].iter().chain(&live_ids[..index]).copied().filter(|other| *other != id);
     let is_counted =
-        |other: &NodeId| *other == accuser || cx.roster.get(*other).is_some_and(|host| !host.is_suspected());
-    successors.filter(is_counted).take(ACCUSING_SUCCESSORS_MAX).any(|other| other == accuser)
+        |other: &NodeId| *other == suspecting_host || cx.roster.get(*other).is_some_and(|host| !host.is_suspected());
+    successors.filter(is_counted).take(PEERS_ALLOWED_TO_SUSPECT_MAX).any(|other| other == suspecting_host)
 }
 
 fn is_suspicion_stale(cx: &GossipContext, suspicion: &Suspicion) -> bool {
     let Some(stored) = cx.roster.get(suspicion.id).map(|host| host.version()) else { return false };
     let reports_behind = stored.sequence.saturating_sub(suspicion.version.sequence);
     stored.incarnation > suspicion.version.incarnation
-        || stored.incarnation == suspicion.version.incarnation && reports_behind > ACCUSER_REPORTS_BEHIND_MAX
+        || stored.incarnation == suspicion.version.incarnation && reports_behind > SUSPICION_REPORTS_BEHIND_MAX
 }

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use crate::model::{SeededRng, Timestamp};
 
-use super::measure::HostTableSurvey;
+use super::measure::HostTableStatistics;
 use super::network::{FRAMING_BYTES, HostTraffic, Network};
 use super::scenario::{Scenario, SimulatedLab};
 
 /// The size of a CBOR report with its age, and the encryption overhead of a datagram.
 pub const REPORT_BYTES: u64 = 26;
 pub const ENCRYPTION_OVERHEAD_BYTES: u64 = 36;
-pub const DATAGRAM_BYTES: u64 = 1_200;
+pub const DATAGRAM_BYTES_MAX: u64 = 1_200;
 
 /// One host's part in a protocol. Hosts are numbers, and all know each other at the start.
 pub(super) trait Protocol {
@@ -25,12 +25,12 @@ pub(super) trait Protocol {
     type Message;
 
     /// Handles a timer: sends messages and returns the time of the next wake-up.
-    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp;
+    fn tick(&mut self, context: &mut HostEventContext<'_, Self::Message>) -> Timestamp;
 
-    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostEventContext<'_, Self::Message>);
+    fn receive(&mut self, from: usize, message: Self::Message, context: &mut HostEventContext<'_, Self::Message>);
 
     /// When its load value for `subject` was sampled. `None` if it has none or considers that host dead.
-    fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp>;
+    fn load_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp>;
 
     /// The payload size.
     fn payload_bytes(message: &Self::Message) -> u64;
@@ -53,7 +53,7 @@ enum BaselineProtocolEvent<M> {
 type HostEvent<M> = (usize, BaselineProtocolEvent<M>);
 
 /// Hosts that run one of these protocols, and the network between them.
-pub(super) struct BaselineProtocolLab<P: Protocol> {
+pub(super) struct BaselineSimulator<P: Protocol> {
     now: Timestamp,
     rng: SeededRng,
     network: Network,
@@ -69,12 +69,12 @@ pub(super) struct BaselineProtocolLab<P: Protocol> {
     fingerprint: u64,
 }
 
-impl<P: Protocol> BaselineProtocolLab<P> {
+impl<P: Protocol> BaselineSimulator<P> {
     /// `host` creates the initial state of one host.
     pub fn new(scenario: &Scenario, host: impl Fn(usize) -> P) -> Self {
         let mut network = Network::new();
-        network.partitions = vec![0; scenario.hosts];
-        (network.loss_percent, network.delay) = (scenario.loss_percent, scenario.delay);
+        network.partition_by_host = vec![0; scenario.hosts];
+        (network.loss_percent, network.delay_range) = (scenario.loss_percent, scenario.delay);
         let mut lab = Self {
             now: Timestamp::ZERO,
             rng: SeededRng::new(scenario.seed),
@@ -110,22 +110,22 @@ impl<P: Protocol> BaselineProtocolLab<P> {
         self.fingerprint = (self.fingerprint ^ self.now.as_micros() as u64 ^ host as u64)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(29);
-        let mut turn = HostEventContext { now: self.now, rng: &mut self.rng, outbox: Vec::new() };
+        let mut context = HostEventContext { now: self.now, rng: &mut self.rng, outbox: Vec::new() };
         let next_tick = match event {
-            BaselineProtocolEvent::Tick => Some(self.hosts[host].tick(&mut turn)),
+            BaselineProtocolEvent::Tick => Some(self.hosts[host].tick(&mut context)),
             BaselineProtocolEvent::Arrival(from, message) => {
-                self.hosts[host].receive(from, message, &mut turn);
+                self.hosts[host].receive(from, message, &mut context);
                 None
             }
         };
-        let outbox = turn.outbox;
+        let outbox = context.outbox;
         if let Some(time) = next_tick {
             self.schedule(time.max(self.now), host, BaselineProtocolEvent::Tick);
         }
         for (to, message) in outbox {
             let payload = P::payload_bytes(&message);
-            let datagrams = payload.div_ceil(DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES).max(1);
-            self.traffic.sent += datagrams;
+            let datagrams = payload.div_ceil(DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES).max(1);
+            self.traffic.sent_datagrams += datagrams;
             self.traffic.sent_bytes += payload + datagrams * (ENCRYPTION_OVERHEAD_BYTES + FRAMING_BYTES);
             if let [Some(delay), _] = self.network.delivery_delays(&mut self.rng, host, to) {
                 self.schedule(self.now.after(delay), to, BaselineProtocolEvent::Arrival(host, message));
@@ -134,7 +134,7 @@ impl<P: Protocol> BaselineProtocolLab<P> {
     }
 }
 
-impl<P: Protocol> SimulatedLab for BaselineProtocolLab<P> {
+impl<P: Protocol> SimulatedLab for BaselineSimulator<P> {
     fn run(&mut self, duration: Duration) {
         let end = self.now.after(duration);
         while let Some(entry) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
@@ -149,12 +149,12 @@ impl<P: Protocol> SimulatedLab for BaselineProtocolLab<P> {
         self.traffic
     }
 
-    fn sample_ages(&self, survey: &mut HostTableSurvey, max_observers: usize) {
+    fn sample_data_ages(&self, statistics: &mut HostTableStatistics, max_observers: usize) {
         let live_hosts: Vec<usize> = (0..self.hosts.len()).filter(|host| self.is_up[*host]).collect();
         for observer in live_hosts.iter().step_by((live_hosts.len() / max_observers.max(1)).max(1)) {
             for subject in live_hosts.iter().filter(|subject| *subject != observer) {
-                let sampled_at = self.hosts[*observer].sample_time(self.now, *subject);
-                survey.record(
+                let sampled_at = self.hosts[*observer].load_sample_time(self.now, *subject);
+                statistics.record_data_age(
                     sampled_at.map(|sampled_at| self.now.since(sampled_at).as_secs_f64() / self.interval.as_secs_f64()),
                 );
             }
@@ -169,7 +169,7 @@ impl<P: Protocol> SimulatedLab for BaselineProtocolLab<P> {
     }
 
     /// None of the papers defines a departure message.
-    fn leave(&mut self, _: usize) -> bool {
+    fn shut_down_host(&mut self, _: usize) -> bool {
         false
     }
 
@@ -178,23 +178,23 @@ impl<P: Protocol> SimulatedLab for BaselineProtocolLab<P> {
         self.schedule(self.now, host, BaselineProtocolEvent::Tick);
     }
 
-    fn stop(&mut self, host: usize) {
+    fn stall_host(&mut self, host: usize) {
         self.stalled_events[host].get_or_insert_default();
     }
 
-    fn resume(&mut self, host: usize) {
+    fn resume_host(&mut self, host: usize) {
         for event in self.stalled_events[host].take().into_iter().flatten() {
             self.schedule(self.now, host, event);
         }
     }
 
-    fn count_stale_available_rows(&self, absent_hosts: &[usize]) -> u64 {
+    fn count_rows_still_available(&self, absent_hosts: &[usize]) -> u64 {
         let live_hosts = (0..self.hosts.len()).filter(|host| self.is_up[*host]);
         live_hosts
             .map(|observer| {
                 absent_hosts
                     .iter()
-                    .filter(|subject| self.hosts[observer].sample_time(self.now, **subject).is_some())
+                    .filter(|subject| self.hosts[observer].load_sample_time(self.now, **subject).is_some())
                     .count() as u64
             })
             .sum()

@@ -23,19 +23,19 @@ pub(in crate::cluster::sim) struct PaperModelHost {
     local_index: usize,
     interval: Duration,
     peers: PaperModelPeerSelection,
-    hosts: usize,
+    host_count: usize,
     table: ReportTimeTable,
 }
 
 impl PaperModelHost {
-    pub fn new(local_index: usize, hosts: usize, interval: Duration, peers: PaperModelPeerSelection) -> Self {
-        let mut table = ReportTimeTable::new(hosts);
-        for id in 0..hosts {
+    pub fn new(local_index: usize, host_count: usize, interval: Duration, peers: PaperModelPeerSelection) -> Self {
+        let mut table = ReportTimeTable::new(host_count);
+        for id in 0..host_count {
             table.record_report(id, 0.0);
             // All hosts know each other from the start.
             table.mark_sent(id);
         }
-        Self { local_index, interval, peers, hosts, table }
+        Self { local_index, interval, peers, host_count, table }
     }
 
     /// The table counts time in rounds.
@@ -48,30 +48,30 @@ impl Protocol for PaperModelHost {
     /// The whole table.
     type Message = Vec<(usize, f32)>;
 
-    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
-        let round = self.round(turn.now);
+    fn tick(&mut self, context: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
+        let round = self.round(context.now);
         self.table.record_report(self.local_index, round);
         self.table.remove_expired(round);
         let peers = match self.peers {
             PaperModelPeerSelection::AsPublished(selection) => {
-                self.table.pick_peers(self.local_index, selection, turn.rng)
+                self.table.choose_gossip_targets(self.local_index, selection, context.rng)
             }
             PaperModelPeerSelection::SameForAll => {
-                (0..3).map(|index| (3 * round as usize + index) % self.hosts).collect()
+                (0..3).map(|index| (3 * round as usize + index) % self.host_count).collect()
             }
         };
         for peer in peers.into_iter().filter(|peer| *peer != self.local_index) {
-            turn.outbox.push((peer, self.table.entries().collect()));
+            context.outbox.push((peer, self.table.entries().collect()));
             self.table.mark_sent(peer);
         }
-        turn.now.after(self.interval)
+        context.now.after(self.interval)
     }
 
     fn receive(&mut self, _: usize, message: Self::Message, _: &mut HostEventContext<'_, Self::Message>) {
         message.into_iter().for_each(|(id, created_at)| self.table.record_report(id, created_at));
     }
 
-    fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
+    fn load_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
         let created_at = self
             .table
             .created_at(subject)

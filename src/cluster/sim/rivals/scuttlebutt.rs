@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{DATAGRAM_BYTES, ENCRYPTION_OVERHEAD_BYTES, HostEventContext, Protocol, REPORT_BYTES};
+use super::{DATAGRAM_BYTES_MAX, ENCRYPTION_OVERHEAD_BYTES, HostEventContext, Protocol, REPORT_BYTES};
 use crate::model::Timestamp;
 
 /// The round length, as in Cassandra.
@@ -15,7 +15,7 @@ const ROUND_LENGTH: Duration = Duration::from_secs(1);
 const DIGEST_ENTRY_BYTES: u64 = 12;
 
 /// φ = 8 with exponential intervals corresponds to 8 ln 10 times the mean.
-const DEAD_AFTER_MEAN_INTERVALS: f64 = 18.42;
+const DEAD_TIMEOUT_MULTIPLIER: f64 = 18.42;
 
 /// The weight of a new interval in the mean.
 const SMOOTHING_WEIGHT: f64 = 0.02;
@@ -27,7 +27,7 @@ struct ScuttlebuttEntry {
     created_at: Timestamp,
     /// When a newer version last arrived, and the mean interval between arrivals.
     updated_at: Timestamp,
-    mean_interval: f64,
+    mean_update_interval_seconds: f64,
 }
 
 pub(in crate::cluster::sim) enum ScuttlebuttMessage {
@@ -47,8 +47,8 @@ pub(in crate::cluster::sim) struct ScuttlebuttHost {
 
 impl ScuttlebuttHost {
     pub fn new(local_index: usize, hosts: usize, interval: Duration) -> Self {
-        let (mean_interval, start) = (5.0, Timestamp::ZERO);
-        let entry = ScuttlebuttEntry { version: 0, created_at: start, updated_at: start, mean_interval };
+        let (mean_update_interval_seconds, start) = (5.0, Timestamp::ZERO);
+        let entry = ScuttlebuttEntry { version: 0, created_at: start, updated_at: start, mean_update_interval_seconds };
         Self { local_index, interval, entries: vec![entry; hosts], next_sample_at: start }
     }
 
@@ -67,7 +67,7 @@ impl ScuttlebuttHost {
         let mut missing: Vec<(u64, usize)> =
             newer.map(|(id, (entry, peer_version))| (entry.version - peer_version, id)).collect();
         missing.sort_unstable_by_key(|(missing, id)| (std::cmp::Reverse(*missing), *id));
-        missing.truncate(((DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES) / REPORT_BYTES) as usize);
+        missing.truncate(((DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES) / REPORT_BYTES) as usize);
         missing.into_iter().map(|(_, id)| (id, self.entries[id].version, self.entries[id].created_at)).collect()
     }
 
@@ -75,9 +75,9 @@ impl ScuttlebuttHost {
         for (id, version, created_at) in deltas {
             let entry = &mut self.entries[id];
             if version > entry.version {
-                let mean_interval = entry.mean_interval * (1.0 - SMOOTHING_WEIGHT)
+                let mean_update_interval_seconds = entry.mean_update_interval_seconds * (1.0 - SMOOTHING_WEIGHT)
                     + now.since(entry.updated_at).as_secs_f64() * SMOOTHING_WEIGHT;
-                *entry = ScuttlebuttEntry { version, created_at, updated_at: now, mean_interval };
+                *entry = ScuttlebuttEntry { version, created_at, updated_at: now, mean_update_interval_seconds };
             }
         }
     }
@@ -85,44 +85,44 @@ impl ScuttlebuttHost {
     fn is_dead(&self, now: Timestamp, id: usize) -> bool {
         let entry = &self.entries[id];
         id != self.local_index
-            && now.since(entry.updated_at).as_secs_f64() > DEAD_AFTER_MEAN_INTERVALS * entry.mean_interval
+            && now.since(entry.updated_at).as_secs_f64() > DEAD_TIMEOUT_MULTIPLIER * entry.mean_update_interval_seconds
     }
 }
 
 impl Protocol for ScuttlebuttHost {
     type Message = ScuttlebuttMessage;
 
-    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
+    fn tick(&mut self, context: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
         let local_entry = &mut self.entries[self.local_index];
         local_entry.version += 1;
-        if self.next_sample_at <= turn.now {
-            self.next_sample_at = turn.now.after(self.interval);
-            local_entry.created_at = turn.now;
+        if self.next_sample_at <= context.now {
+            self.next_sample_at = context.now.after(self.interval);
+            local_entry.created_at = context.now;
         }
         let live_peers: Vec<usize> =
-            (0..self.entries.len()).filter(|id| *id != self.local_index && !self.is_dead(turn.now, *id)).collect();
-        if let Some(peer) = turn.rng.choose(&live_peers).copied() {
-            turn.outbox.push((peer, ScuttlebuttMessage::Digest(self.versions())));
+            (0..self.entries.len()).filter(|id| *id != self.local_index && !self.is_dead(context.now, *id)).collect();
+        if let Some(peer) = context.rng.choose(&live_peers).copied() {
+            context.outbox.push((peer, ScuttlebuttMessage::Digest(self.versions())));
         }
-        turn.now.after(ROUND_LENGTH)
+        context.now.after(ROUND_LENGTH)
     }
 
-    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostEventContext<'_, Self::Message>) {
+    fn receive(&mut self, from: usize, message: Self::Message, context: &mut HostEventContext<'_, Self::Message>) {
         match message {
             ScuttlebuttMessage::Digest(peer_versions) => {
                 let reply = ScuttlebuttMessage::Deltas(self.deltas(&peer_versions), Some(self.versions()));
-                turn.outbox.push((from, reply));
+                context.outbox.push((from, reply));
             }
             ScuttlebuttMessage::Deltas(deltas, peer_versions) => {
-                self.apply_deltas(turn.now, deltas);
+                self.apply_deltas(context.now, deltas);
                 let reply_deltas =
                     peer_versions.map(|peer_versions| self.deltas(&peer_versions)).filter(|deltas| !deltas.is_empty());
-                turn.outbox.extend(reply_deltas.map(|deltas| (from, ScuttlebuttMessage::Deltas(deltas, None))));
+                context.outbox.extend(reply_deltas.map(|deltas| (from, ScuttlebuttMessage::Deltas(deltas, None))));
             }
         }
     }
 
-    fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
+    fn load_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
         (!self.is_dead(now, subject)).then_some(self.entries[subject].created_at)
     }
 

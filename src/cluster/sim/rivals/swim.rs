@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use super::{DATAGRAM_BYTES, ENCRYPTION_OVERHEAD_BYTES, HostEventContext, Protocol, REPORT_BYTES};
+use super::{DATAGRAM_BYTES_MAX, ENCRYPTION_OVERHEAD_BYTES, HostEventContext, Protocol, REPORT_BYTES};
 use crate::model::Timestamp;
 
 /// The protocol period, the timeout of a direct ping, and the number of indirect probes that follow it.
 const PROTOCOL_PERIOD: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
-const INDIRECT_PROBES: usize = 3;
+const INDIRECT_PROBE_COUNT: usize = 3;
 
 /// Each update is retransmitted this many times the base-10 logarithm of the number of hosts, rounded up.
 const RETRANSMIT_MULTIPLIER: u32 = 4;
@@ -25,7 +25,7 @@ const SUSPICION_CONFIRMATIONS_MAX: u32 = 2;
 const HEALTH_MULTIPLIER_MAX: u32 = 8;
 
 /// Updates per datagram, after the ping or ack header.
-const UPDATES_PER_DATAGRAM_MAX: usize = ((DATAGRAM_BYTES - ENCRYPTION_OVERHEAD_BYTES - 20) / REPORT_BYTES) as usize;
+const UPDATES_PER_DATAGRAM_MAX: usize = ((DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES - 20) / REPORT_BYTES) as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MemberState {
@@ -41,9 +41,9 @@ struct SwimEntry {
     state: MemberState,
     created_at: Timestamp,
     /// The remaining retransmissions.
-    retransmits: u32,
+    retransmits_left: u32,
     /// The hosts that suspect it, as a bit mask by host number.
-    accusers: u64,
+    suspected_by_mask: u64,
 }
 
 /// An update about a host.
@@ -53,7 +53,7 @@ pub(in crate::cluster::sim) struct SwimUpdate {
     incarnation: u32,
     state: MemberState,
     created_at: Timestamp,
-    accusers: u64,
+    suspected_by_mask: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ pub(in crate::cluster::sim) struct SwimHost {
     /// Those that are still to be pinged in this round, shuffled.
     probe_order: Vec<usize>,
     /// The current probe: its target, its start, and whether helpers were asked.
-    probe: Option<(usize, Timestamp, bool)>,
+    current_probe: Option<(usize, Timestamp, bool)>,
     sequence: u64,
     health_multiplier: u32,
     next_period_at: Timestamp,
@@ -80,7 +80,7 @@ pub(in crate::cluster::sim) struct SwimHost {
     /// The indirect probes in progress, with their requesters and sequence numbers.
     indirect_probes: Vec<(u64, usize, u64)>,
     /// The cursor from which the next updates are taken.
-    cursor: usize,
+    update_cursor: usize,
 }
 
 impl SwimHost {
@@ -89,21 +89,21 @@ impl SwimHost {
             incarnation: 0,
             state: MemberState::Alive,
             created_at: Timestamp::ZERO,
-            retransmits: 0,
-            accusers: 0,
+            retransmits_left: 0,
+            suspected_by_mask: 0,
         };
         Self {
             local_index,
             interval,
             entries: vec![entry; hosts],
             probe_order: Vec::new(),
-            probe: None,
+            current_probe: None,
             sequence: 0,
             health_multiplier: 0,
             next_period_at: Timestamp::ZERO,
             next_sample_at: Timestamp::ZERO,
             indirect_probes: Vec::new(),
-            cursor: 0,
+            update_cursor: 0,
         }
     }
 
@@ -118,8 +118,8 @@ impl SwimHost {
     /// The timeout of a suspicion with this many confirmations.
     fn suspicion_timeout(&self, confirmations: u32) -> Duration {
         let min_periods = SUSPICION_MULTIPLIER * approx_log10(self.entries.len()).max(1.0);
-        let share = [1.0, 0.369, 0.0][confirmations.min(SUSPICION_CONFIRMATIONS_MAX) as usize];
-        PROTOCOL_PERIOD.mul_f64(min_periods + share * min_periods * (SUSPICION_MAX_MULTIPLIER - 1.0))
+        let extra_timeout_fraction = [1.0, 0.369, 0.0][confirmations.min(SUSPICION_CONFIRMATIONS_MAX) as usize];
+        PROTOCOL_PERIOD.mul_f64(min_periods + extra_timeout_fraction * min_periods * (SUSPICION_MAX_MULTIPLIER - 1.0))
     }
 
     /// The updates to send: dead and suspect hosts first, then loads in rotation.
@@ -130,12 +130,18 @@ impl SwimHost {
                 if updates.len() >= UPDATES_PER_DATAGRAM_MAX {
                     return updates;
                 }
-                self.cursor = (self.cursor + 1) % count;
-                let entry = &mut self.entries[self.cursor];
-                if entry.retransmits > 0 && (entry.state != MemberState::Alive) == is_urgent {
-                    entry.retransmits -= 1;
-                    let SwimEntry { incarnation, state, created_at, accusers, .. } = *entry;
-                    updates.push(SwimUpdate { subject: self.cursor, incarnation, state, created_at, accusers });
+                self.update_cursor = (self.update_cursor + 1) % count;
+                let entry = &mut self.entries[self.update_cursor];
+                if entry.retransmits_left > 0 && (entry.state != MemberState::Alive) == is_urgent {
+                    entry.retransmits_left -= 1;
+                    let SwimEntry { incarnation, state, created_at, suspected_by_mask, .. } = *entry;
+                    updates.push(SwimUpdate {
+                        subject: self.update_cursor,
+                        incarnation,
+                        state,
+                        created_at,
+                        suspected_by_mask,
+                    });
                 }
             }
         }
@@ -146,7 +152,7 @@ impl SwimHost {
         &mut self,
         to: usize,
         kind: SwimMessageKind,
-        turn: &mut HostEventContext<'_, (SwimMessageKind, Vec<SwimUpdate>)>,
+        context: &mut HostEventContext<'_, (SwimMessageKind, Vec<SwimUpdate>)>,
     ) {
         let mut updates = self.next_updates();
         // Lifeguard's buddy system: a suspect is told first that it is one.
@@ -159,20 +165,20 @@ impl SwimHost {
                     incarnation: entry.incarnation,
                     state: entry.state,
                     created_at: entry.created_at,
-                    accusers: entry.accusers,
+                    suspected_by_mask: entry.suspected_by_mask,
                 },
             );
         }
-        turn.outbox.push((to, (kind, updates)));
+        context.outbox.push((to, (kind, updates)));
     }
 
     fn apply_update(&mut self, now: Timestamp, update: SwimUpdate) {
-        let retransmits = self.retransmit_limit();
+        let retransmits_left = self.retransmit_limit();
         let entry = &mut self.entries[update.subject];
         if update.subject == self.local_index {
             if update.state != MemberState::Alive && update.incarnation >= entry.incarnation {
                 entry.incarnation = update.incarnation + 1;
-                entry.retransmits = retransmits;
+                entry.retransmits_left = retransmits_left;
                 self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MULTIPLIER_MAX);
             }
             return;
@@ -184,13 +190,14 @@ impl SwimHost {
             }
             (MemberState::Suspect { .. }, MemberState::Alive) => update.incarnation >= entry.incarnation,
             (MemberState::Suspect { .. }, MemberState::Suspect { since, confirmations }) if !is_newer => {
-                let new_accusers = (update.accusers & !entry.accusers).count_ones();
+                let new_confirmation_count = (update.suspected_by_mask & !entry.suspected_by_mask).count_ones();
                 if confirmations < SUSPICION_CONFIRMATIONS_MAX
                     && update.incarnation == entry.incarnation
-                    && new_accusers > 0
+                    && new_confirmation_count > 0
                 {
-                    entry.state = MemberState::Suspect { since, confirmations: confirmations + new_accusers };
-                    (entry.accusers, entry.retransmits) = (entry.accusers | update.accusers, retransmits);
+                    entry.state = MemberState::Suspect { since, confirmations: confirmations + new_confirmation_count };
+                    (entry.suspected_by_mask, entry.retransmits_left) =
+                        (entry.suspected_by_mask | update.suspected_by_mask, retransmits_left);
                 }
                 false
             }
@@ -199,17 +206,18 @@ impl SwimHost {
         };
         if supersedes {
             let state = match update.state {
-                MemberState::Suspect { .. } => {
-                    MemberState::Suspect { since: now, confirmations: update.accusers.count_ones().saturating_sub(1) }
-                }
+                MemberState::Suspect { .. } => MemberState::Suspect {
+                    since: now,
+                    confirmations: update.suspected_by_mask.count_ones().saturating_sub(1),
+                },
                 other => other,
             };
             *entry = SwimEntry {
                 incarnation: update.incarnation,
                 state,
                 created_at: entry.created_at.max(update.created_at),
-                retransmits,
-                accusers: update.accusers,
+                retransmits_left,
+                suspected_by_mask: update.suspected_by_mask,
             };
         }
     }
@@ -217,14 +225,14 @@ impl SwimHost {
     /// The next host in a shuffled round, as in section 4.3 of the paper.
     fn next_probe_target(
         &mut self,
-        turn: &mut HostEventContext<'_, (SwimMessageKind, Vec<SwimUpdate>)>,
+        context: &mut HostEventContext<'_, (SwimMessageKind, Vec<SwimUpdate>)>,
     ) -> Option<usize> {
         if self.probe_order.is_empty() {
             let entries = &self.entries;
             self.probe_order = (0..entries.len())
                 .filter(|id| *id != self.local_index && entries[*id].state != MemberState::Dead)
                 .collect();
-            turn.rng.shuffle(&mut self.probe_order);
+            context.rng.shuffle(&mut self.probe_order);
         }
         self.probe_order.pop()
     }
@@ -242,43 +250,43 @@ fn approx_log10(hosts: usize) -> f64 {
 impl Protocol for SwimHost {
     type Message = (SwimMessageKind, Vec<SwimUpdate>);
 
-    fn tick(&mut self, turn: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
-        let (now, retransmits) = (turn.now, self.retransmit_limit());
+    fn tick(&mut self, context: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
+        let (now, retransmits_left) = (context.now, self.retransmit_limit());
         if self.next_sample_at <= now {
             self.next_sample_at = now.after(self.interval);
             let local_entry = &mut self.entries[self.local_index];
-            (local_entry.created_at, local_entry.retransmits) = (now, retransmits);
+            (local_entry.created_at, local_entry.retransmits_left) = (now, retransmits_left);
         }
         let (ping_timeout, period) = (self.scaled_timeout(PING_TIMEOUT), self.scaled_timeout(PROTOCOL_PERIOD));
-        if let Some((target, since, false)) = self.probe
+        if let Some((target, since, false)) = self.current_probe
             && now.since(since) >= ping_timeout
         {
-            self.probe = Some((target, since, true));
-            let helpers: Vec<usize> = (0..self.entries.len())
+            self.current_probe = Some((target, since, true));
+            let relay_candidates: Vec<usize> = (0..self.entries.len())
                 .filter(|id| ![self.local_index, target].contains(id) && self.entries[*id].state == MemberState::Alive)
                 .collect();
-            for _ in 0..INDIRECT_PROBES.min(helpers.len()) {
-                if let Some(other) = turn.rng.choose(&helpers).copied() {
-                    self.send(other, SwimMessageKind::PingRequest(target, self.sequence), turn);
+            for _ in 0..INDIRECT_PROBE_COUNT.min(relay_candidates.len()) {
+                if let Some(other) = context.rng.choose(&relay_candidates).copied() {
+                    self.send(other, SwimMessageKind::PingRequest(target, self.sequence), context);
                 }
             }
         }
         if self.next_period_at <= now {
-            if let Some((target, ..)) = self.probe.take() {
+            if let Some((target, ..)) = self.current_probe.take() {
                 self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MULTIPLIER_MAX);
                 let incarnation = self.entries[target].incarnation;
                 let state = MemberState::Suspect { since: now, confirmations: 0 };
-                let accusers = 1 << (self.local_index % 64);
+                let suspected_by_mask = 1 << (self.local_index % 64);
                 self.apply_update(
                     now,
-                    SwimUpdate { subject: target, incarnation, state, created_at: Timestamp::ZERO, accusers },
+                    SwimUpdate { subject: target, incarnation, state, created_at: Timestamp::ZERO, suspected_by_mask },
                 );
             }
             self.next_period_at = now.after(period);
             self.sequence += 1;
-            if let Some(target) = self.next_probe_target(turn) {
-                self.probe = Some((target, now, false));
-                self.send(target, SwimMessageKind::Ping(self.sequence), turn);
+            if let Some(target) = self.next_probe_target(context) {
+                self.current_probe = Some((target, now, false));
+                self.send(target, SwimMessageKind::Ping(self.sequence), context);
             }
         }
         for id in 0..self.entries.len() {
@@ -286,40 +294,47 @@ impl Protocol for SwimHost {
                 && now.since(since) >= self.suspicion_timeout(confirmations)
             {
                 let entry = &mut self.entries[id];
-                (entry.state, entry.retransmits) = (MemberState::Dead, retransmits);
+                (entry.state, entry.retransmits_left) = (MemberState::Dead, retransmits_left);
             }
         }
-        let indirect_probe_at =
-            self.probe.filter(|(.., helpers_asked)| !helpers_asked).map(|(_, since, _)| since.after(ping_timeout));
+        let indirect_probe_at = self
+            .current_probe
+            .filter(|(.., helpers_asked)| !helpers_asked)
+            .map(|(_, since, _)| since.after(ping_timeout));
         let deadline =
             indirect_probe_at.into_iter().chain([self.next_sample_at]).fold(self.next_period_at, Timestamp::min);
         deadline.max(now.after(Duration::from_millis(1)))
     }
 
-    fn receive(&mut self, from: usize, (kind, updates): Self::Message, turn: &mut HostEventContext<'_, Self::Message>) {
-        updates.into_iter().for_each(|update| self.apply_update(turn.now, update));
+    fn receive(
+        &mut self,
+        from: usize,
+        (kind, updates): Self::Message,
+        context: &mut HostEventContext<'_, Self::Message>,
+    ) {
+        updates.into_iter().for_each(|update| self.apply_update(context.now, update));
         match kind {
-            SwimMessageKind::Ping(sequence) => self.send(from, SwimMessageKind::Ack(sequence), turn),
+            SwimMessageKind::Ping(sequence) => self.send(from, SwimMessageKind::Ack(sequence), context),
             SwimMessageKind::PingRequest(target, sequence) => {
                 // Sequence numbers of indirect pings are above those of direct ones.
                 let local_sequence = (1 << 40) + self.indirect_probes.len() as u64 + self.sequence;
                 self.indirect_probes.push((local_sequence, from, sequence));
-                self.send(target, SwimMessageKind::Ping(local_sequence), turn);
+                self.send(target, SwimMessageKind::Ping(local_sequence), context);
             }
             SwimMessageKind::Ack(sequence) => {
                 if let Some(index) =
                     self.indirect_probes.iter().position(|(local_sequence, ..)| *local_sequence == sequence)
                 {
                     let (_, requester, sequence) = self.indirect_probes.swap_remove(index);
-                    self.send(requester, SwimMessageKind::Ack(sequence), turn);
-                } else if sequence == self.sequence && self.probe.take().is_some() {
+                    self.send(requester, SwimMessageKind::Ack(sequence), context);
+                } else if sequence == self.sequence && self.current_probe.take().is_some() {
                     self.health_multiplier = self.health_multiplier.saturating_sub(1);
                 }
             }
         }
     }
 
-    fn sample_time(&self, _: Timestamp, subject: usize) -> Option<Timestamp> {
+    fn load_sample_time(&self, _: Timestamp, subject: usize) -> Option<Timestamp> {
         let entry = self.entries[subject];
         (entry.state != MemberState::Dead).then_some(entry.created_at)
     }

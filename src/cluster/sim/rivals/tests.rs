@@ -28,19 +28,19 @@ fn mean_crash_detection_seconds(system: SystemModel, hosts: usize) -> f64 {
 }
 
 #[test]
-fn legacy_model_misses_as_many_hosts_as_real_peermon_1_1() {
+fn peermon_1_1_model_matches_real_missing_host_rate() {
     // Measured: 0 of 10 hosts, 54 % of 64, 66 % of 100; a crash was noticed by all of 64 after 53 s.
     for (hosts, measured) in [(10, 0.0), (64, 0.54), (100, 0.66)] {
         let results = run_fault_free_lab(SystemModel::Released, hosts, 10, 1);
-        let missing = results.missing as f64 / results.looks as f64;
-        assert!((missing - measured).abs() < 0.06, "{hosts}: {missing}");
+        let missing_fraction = results.missing as f64 / results.looks as f64;
+        assert!((missing_fraction - measured).abs() < 0.06, "{hosts}: {missing_fraction}");
     }
     let detection_seconds = mean_crash_detection_seconds(SystemModel::Released, 64);
     assert!((45.0..62.0).contains(&detection_seconds), "{detection_seconds}");
 }
 
 #[test]
-fn paper_model_has_expected_traffic_and_data_age() {
+fn published_design_model_has_expected_traffic_and_data_age() {
     // Expected: 1,708 B/s, and 1.75 T if all three peers are random. Two of them are, once all hosts know each other.
     let results = run_fault_free_lab(SystemModel::Paper, 100, 10, 1);
     assert!((1_600.0..1_800.0).contains(&results.bytes_per_second), "{}", results.bytes_per_second);

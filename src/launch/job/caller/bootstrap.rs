@@ -11,16 +11,20 @@ use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
 
 /// What `peermon hold protocol` prints. A later build that adds a version prints both.
-pub(crate) const HOLD_PROTOCOL_VERSION: &str = "peermon-hold-1.";
+pub(crate) const RESERVATION_PROTOCOL_VERSION: &str = "peermon-hold-1.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const NOT_FOUND_MARKER: &str = "peermon-not-found";
 
 /// Runs `command` in the user's shell, or a login shell if it is empty, with the reservation held.
-pub(crate) fn session_command(ticket: &ReservationTicket, devices: &SelectedGpus, command: &[OsString]) -> String {
+pub(crate) fn command_holding_reservation(
+    ticket: &ReservationTicket,
+    devices: &SelectedGpus,
+    command: &[OsString],
+) -> String {
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
-    build_script(
+    build_remote_launch_script(
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
         &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
@@ -31,17 +35,17 @@ pub(crate) fn session_command(ticket: &ReservationTicket, devices: &SelectedGpus
 /// Starts a supervisor, which reads the job from its standard input.
 pub(crate) fn supervisor_command(nice: u8) -> String {
     let wrapper = if nice == 0 { String::new() } else { format!("nice -n {nice} ") };
-    build_script(&wrapper, "supervise", &format!("echo {NOT_FOUND_MARKER}"), &[])
+    build_remote_launch_script(&wrapper, "supervise", &format!("echo {NOT_FOUND_MARKER}"), &[])
 }
 
 /// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
-fn build_script(wrapper: &str, action: &str, fallback: &str, arguments: &[&[u8]]) -> String {
+fn build_remote_launch_script(wrapper: &str, action: &str, fallback: &str, arguments: &[&[u8]]) -> String {
     let local_executable = peermon_executable().unwrap_or_default();
     let owner = fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid());
     let attempt = format!(
-        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{HOLD_PROTOCOL_VERSION}*) exec {wrapper}"$peermon" hold {action};; esac"#
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{RESERVATION_PROTOCOL_VERSION}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
-    let search = remote_shell::for_each_executable(r#"attempt "$@""#);
+    let search = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
     let script = format!(
         "attempt() {{ {attempt}; }}; {search}; \
          peermon=$(printf %b \"$0\"); [ \"$(stat -Lc %u \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}"

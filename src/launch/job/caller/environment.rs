@@ -18,7 +18,7 @@ use crate::os::process::background::JOB_ENV_VAR;
 // In these lists, a final `*` matches any ending.
 
 /// What every job gets.
-const MINIMAL_VARS: &str = "PATH VIRTUAL_ENV VIRTUAL_ENV_PROMPT CONDA_*";
+const ALWAYS_FORWARDED_VARS: &str = "PATH VIRTUAL_ENV VIRTUAL_ENV_PROMPT CONDA_*";
 
 /// Where programs look for libraries and modules.
 const SEARCH_PATH_VARS: &str = "LD_LIBRARY_PATH LIBRARY_PATH CPATH PKG_CONFIG_PATH PYTHONPATH PYTHONHOME PERL5LIB R_LIBS \
@@ -36,7 +36,7 @@ const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKG
     OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE";
 
 /// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
-const RENDEZVOUS_VARS: &str =
+const DISTRIBUTED_TRAINING_VARS: &str =
     "MASTER_ADDR MASTER_PORT PET_MASTER_* PET_NNODES PET_NODE_RANK PET_LOCAL_ADDR PET_NPROC_PER_NODE";
 
 /// Prefix of the variables into which [`hide_values_from_argv`] moves values. With it they cannot affect peermon or ssh.
@@ -93,24 +93,26 @@ pub(crate) enum EnvInheritance {
 }
 
 /// The caller's environment and process settings.
-pub(crate) struct CallerContext {
+pub(crate) struct CallerEnvironment {
     inherited: Vec<(OsString, OsString)>,
     /// The values of `--env`, which every job gets.
     requested: Vec<(OsString, OsString)>,
     pub process: ProcessSettings,
 }
 
-impl CallerContext {
+impl CallerEnvironment {
     /// Reads the context of this process, which must not have started threads or changed its limits yet. Fails with the name
     /// of a requested variable that is not set.
-    pub fn capture(requested: &[Variable], has_ranks: bool) -> Result<Self, &str> {
-        let assigns_rendezvous = has_ranks || env::var_os(JOB_ENV_VAR).is_some();
-        let is_portable = |name: &OsStr| {
-            let is_local =
-                is_listed(LOGIN_SESSION_VARS, name) || GPU_SELECTOR_VARS.iter().any(|selector| name == *selector);
-            !(is_local || is_listed(ENCLOSING_JOB_VARS, name) || assigns_rendezvous && is_listed(RENDEZVOUS_VARS, name))
+    pub fn capture(requested: &[Variable], is_multi_host_job: bool) -> Result<Self, &str> {
+        let overrides_training_vars = is_multi_host_job || env::var_os(JOB_ENV_VAR).is_some();
+        let is_forwardable = |name: &OsStr| {
+            let is_local = matches_variable_list(LOGIN_SESSION_VARS, name)
+                || GPU_SELECTOR_VARS.iter().any(|selector| name == *selector);
+            !(is_local
+                || matches_variable_list(ENCLOSING_JOB_VARS, name)
+                || overrides_training_vars && matches_variable_list(DISTRIBUTED_TRAINING_VARS, name))
         };
-        let inherited = env::vars_os().filter(|(name, _)| is_portable(name)).collect();
+        let inherited = env::vars_os().filter(|(name, _)| is_forwardable(name)).collect();
         let mut values = Vec::new();
         for Variable { name, value } in requested {
             let value = value
@@ -135,8 +137,10 @@ impl CallerContext {
     /// The job's variables. A later entry overrides an earlier one.
     pub fn variables(&self, inheritance: EnvInheritance) -> Vec<(OsString, OsString)> {
         let inherited = self.inherited.iter().filter(|(name, _)| match inheritance {
-            EnvInheritance::Minimal => is_listed(MINIMAL_VARS, name),
-            EnvInheritance::SearchPaths => is_listed(MINIMAL_VARS, name) || is_listed(SEARCH_PATH_VARS, name),
+            EnvInheritance::Minimal => matches_variable_list(ALWAYS_FORWARDED_VARS, name),
+            EnvInheritance::SearchPaths => {
+                matches_variable_list(ALWAYS_FORWARDED_VARS, name) || matches_variable_list(SEARCH_PATH_VARS, name)
+            }
             EnvInheritance::All => true,
         });
         inherited.chain(&self.requested).cloned().collect()
@@ -148,7 +152,7 @@ impl CallerContext {
     }
 }
 
-fn is_listed(list: &str, name: &OsStr) -> bool {
+fn matches_variable_list(list: &str, name: &OsStr) -> bool {
     list.split_whitespace().any(|pattern| match pattern.strip_suffix('*') {
         Some(prefix) => name.as_bytes().starts_with(prefix.as_bytes()),
         None => name == pattern,

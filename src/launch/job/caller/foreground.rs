@@ -9,7 +9,7 @@ use super::liveness::{HostMonitor, Liveness};
 use super::plan::{JobPlan, PlacedJob};
 use super::ranks;
 use super::remote::{JobNotice, JobOutcome, RemoteJob};
-use super::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailures};
+use super::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailureTracker};
 use super::signals::SignalRelay;
 use super::status::{JobStatus, describe_signal, io_failure, print_notice};
 use super::streams::Streams;
@@ -17,7 +17,7 @@ use super::terminal;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
-use crate::launch::job::frames::{JobEnd, Role};
+use crate::launch::job::frames::{JobEnd, JobRole};
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
@@ -26,7 +26,7 @@ use crate::os::clock;
 
 /// Whether the job is one command or several ranks.
 #[derive(Clone, Copy)]
-pub(crate) enum SingleOrMultiRank {
+pub(crate) enum JobRankMode {
     Single,
     Ranks { gpus_per_host: Option<usize> },
 }
@@ -34,15 +34,15 @@ pub(crate) enum SingleOrMultiRank {
 /// Returns the job's status, or an error if peermon itself fails.
 pub(crate) fn run(
     plan: &JobPlan,
-    shape: SingleOrMultiRank,
+    rank_mode: JobRankMode,
     mut launcher: Launcher<'_>,
     mut reserver: ReservationRequester,
     signals: &SignalRelay,
 ) -> Result<JobStatus, Failure> {
     let monitor = Arc::new(HostMonitor::new(launcher.query.clone()));
-    let (mut start_failures, mut failed_logins) = (StartFailures::default(), Vec::<Failure>::new());
+    let (mut start_failures, mut failed_logins) = (StartFailureTracker::default(), Vec::<Failure>::new());
     loop {
-        let mut connections = match launcher.connect(&mut reserver) {
+        let mut connections = match launcher.connect_to_best_hosts(&mut reserver) {
             // No other host is eligible.
             Err(failure) if failed_logins.contains(&failure) => {
                 return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
@@ -50,44 +50,45 @@ pub(crate) fn run(
             result => result?,
         };
         let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
-        signals.set_subject(Some(format!("the job on {names}")));
-        let result = match shape {
-            SingleOrMultiRank::Single => {
-                run_single(&plan.place(connections.remove(0), Role::Single), &monitor, signals, &plan.console)
-                    .map(|outcome| vec![outcome])
-            }
-            SingleOrMultiRank::Ranks { gpus_per_host } => {
-                ranks::run(plan, connections, gpus_per_host, &monitor, signals)
-            }
+        signals.set_job_description(Some(format!("the job on {names}")));
+        let result = match rank_mode {
+            JobRankMode::Single => run_single_host_job(
+                &plan.assign_to_host(connections.remove(0), JobRole::Single),
+                &monitor,
+                signals,
+                &plan.console,
+            )
+            .map(|outcome| vec![outcome]),
+            JobRankMode::Ranks { gpus_per_host } => ranks::run(plan, connections, gpus_per_host, &monitor, signals),
         };
-        signals.set_subject(None);
+        signals.set_job_description(None);
         let mut outcomes =
             result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.cancel_reservations(&mut reserver))?;
         let (host, outcome) = outcomes.remove(0);
-        let start_failure = start_failures.classify(host.id, &outcome);
+        let start_failure = start_failures.record_and_classify_outcome(host.id, &outcome);
         let has_run = matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.
             JobOutcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
-                killed_status(plan, &host, signal, signals.received())
+                status_for_killed_job(plan, &host, signal, signals.first_received_signal())
             }
             outcome => JobStatus::from_outcome(outcome, &host.name, &plan.spec),
         };
-        if let Some(signal) = signals.received().filter(|_| start_failure.is_some()) {
+        if let Some(signal) = signals.first_received_signal().filter(|_| start_failure.is_some()) {
             status = JobStatus::from(128 + signal as i32);
         }
         match (start_failure, status.failure.clone()) {
             (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
-                launcher.postpone(host.id, failure)
+                launcher.postpone_host(host.id, failure)
             }
-            (Some(StartFailure::NoPeermon), Some(failure)) => launcher.exclude(host.id, failure),
+            (Some(StartFailure::NoPeermon), Some(failure)) => launcher.exclude_host(host.id, failure),
             (Some(_), Some(failure)) if is_failed_login && failed_logins.len() + 1 < MAX_FAILED_LOGINS => {
                 failed_logins.push(failure.clone());
-                launcher.exclude(host.id, failure);
+                launcher.exclude_host(host.id, failure);
             }
             _ => {
-                if reserver.host_count() > 1 || !has_run || signals.received().is_some() {
+                if reserver.host_count() > 1 || !has_run || signals.first_received_signal().is_some() {
                     launcher.cancel_reservations(&mut reserver);
                 }
                 return Ok(status);
@@ -95,7 +96,7 @@ pub(crate) fn run(
         }
         // Other ranks may have been refused at the same time.
         for (host, outcome) in outcomes {
-            if start_failures.classify(host.id, &outcome) == Some(StartFailure::Refused) {
+            if start_failures.record_and_classify_outcome(host.id, &outcome) == Some(StartFailure::Refused) {
                 let status = JobStatus::from_outcome(outcome, &host.name, &plan.spec);
                 let Some(failure) = status.failure.clone().filter(|_| failed_logins.len() + 1 < MAX_FAILED_LOGINS)
                 else {
@@ -103,7 +104,7 @@ pub(crate) fn run(
                     return Ok(status);
                 };
                 failed_logins.push(failure.clone());
-                launcher.exclude(host.id, failure);
+                launcher.exclude_host(host.id, failure);
             }
         }
         launcher.release_reservations(&mut reserver);
@@ -111,7 +112,7 @@ pub(crate) fn run(
 }
 
 /// The status of a command that a signal has ended. The caller's own signal has been announced already.
-fn killed_status(plan: &JobPlan, host: &HostView, signal: i32, received: Option<Signal>) -> JobStatus {
+fn status_for_killed_job(plan: &JobPlan, host: &HostView, signal: i32, received: Option<Signal>) -> JobStatus {
     let program = plan.spec.command[0].display();
     let mut message = format!("{program} was killed by {} on {}", describe_signal(signal), host.name);
     if let Some(received) = received.filter(|_| signal == Signal::SIGKILL as i32) {
@@ -124,7 +125,7 @@ fn killed_status(plan: &JobPlan, host: &HostView, signal: i32, received: Option<
     }
 }
 
-fn run_single(
+fn run_single_host_job(
     placed: &PlacedJob,
     monitor: &HostMonitor,
     signals: &SignalRelay,
@@ -133,13 +134,13 @@ fn run_single(
     let job = placed.start(Streams::inherited())?;
     let handle = job.handle();
     signals.forward_to(move |signal| handle.stop(signal));
-    let outcome = wait(job, placed, monitor, console, |_| {});
-    terminal::restore();
+    let outcome = wait_for_job(job, placed, monitor, console, |_| {});
+    terminal::leave_raw_mode();
     Ok((placed.host.clone(), outcome))
 }
 
 /// Waits for the end of a job and prints its notices. `on_ready` gets the port that a rank offers.
-pub(super) fn wait(
+pub(super) fn wait_for_job(
     job: RemoteJob,
     PlacedJob { host, spec, .. }: &PlacedJob,
     monitor: &HostMonitor,
@@ -151,11 +152,11 @@ pub(super) fn wait(
     job.wait(|notice| match notice {
         JobNotice::Ready(port) => on_ready(port),
         JobNotice::Started => has_started = true,
-        JobNotice::Overdue => match monitor.check(host.id, chosen_at) {
+        JobNotice::Overdue => match monitor.host_liveness(host.id, chosen_at) {
             Liveness::Up => has_warned = false,
             // The host may only be cut off, and then a running job survives.
             Liveness::Down if has_started && !std::mem::replace(&mut has_warned, true) => {
-                terminal::outside_raw_mode(|| {
+                terminal::run_with_raw_mode_off(|| {
                     console.warn(format_args!(
                         "{} is down or cut off; the job will be given up after {:?} without contact",
                         host.name, spec.lost_after
@@ -167,13 +168,13 @@ pub(super) fn wait(
         },
         // Ctrl-C must work locally while the host cannot receive it.
         JobNotice::Silent => {
-            was_raw = terminal::restore();
+            was_raw = terminal::leave_raw_mode();
             print_notice(&notice, &host.name, spec, console);
         }
         JobNotice::Recovered if was_raw => {
             print_notice(&notice, &host.name, spec, console);
             terminal::enter_raw_mode();
         }
-        notice => terminal::outside_raw_mode(|| print_notice(&notice, &host.name, spec, console)),
+        notice => terminal::run_with_raw_mode_off(|| print_notice(&notice, &host.name, spec, console)),
     })
 }

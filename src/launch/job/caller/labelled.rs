@@ -20,7 +20,7 @@ static OUTPUT_LOCK: Mutex<()> = Mutex::new(());
 /// The two output streams of one job.
 pub(crate) struct LabelledOutput {
     output: Writer,
-    errors: Writer,
+    stderr_writer: Writer,
 }
 
 impl LabelledOutput {
@@ -29,19 +29,19 @@ impl LabelledOutput {
             let lines = LineBuffer { label: format!("{host}: "), ..LineBuffer::default() };
             Writer { lines: Arc::new(Mutex::new(lines)), to_stderr }
         };
-        Self { output: writer(all_to_stderr), errors: writer(true) }
+        Self { output: writer(all_to_stderr), stderr_writer: writer(true) }
     }
 
     /// Streams for the job, with this process's input or none.
     pub fn streams(&self, has_input: bool) -> Streams {
-        let (output, errors) = (Box::new(self.output.clone()), Box::new(self.errors.clone()));
-        let streams = Streams { output, errors, ..Streams::inherited() };
+        let (output, stderr_writer) = (Box::new(self.output.clone()), Box::new(self.stderr_writer.clone()));
+        let streams = Streams { output, stderr_writer, ..Streams::inherited() };
         if has_input { streams } else { Streams { input: Box::new(io::empty()), is_terminal: false, ..streams } }
     }
 
     /// Writes any unterminated last lines.
     pub fn finish(&self) -> io::Result<()> {
-        [&self.output, &self.errors].into_iter().try_for_each(|writer| {
+        [&self.output, &self.stderr_writer].into_iter().try_for_each(|writer| {
             // If the lock is taken, the job was given up while its output was blocked.
             writer.lines.try_lock().map_or(Ok(()), |mut lines| writer.send(&lines.finish()))
         })
@@ -49,7 +49,7 @@ impl LabelledOutput {
 
     /// The last lines of the error stream.
     pub fn last_stderr_lines(&self) -> Vec<String> {
-        self.errors.lines.try_lock().map(|mut lines| lines.tail()).unwrap_or_default()
+        self.stderr_writer.lines.try_lock().map(|mut lines| lines.last_lines()).unwrap_or_default()
     }
 }
 
@@ -87,24 +87,24 @@ impl Write for Writer {
 #[derive(Default)]
 struct LineBuffer {
     label: String,
-    partial: Vec<u8>,
-    recent: VecDeque<u8>,
+    partial_line: Vec<u8>,
+    recent_bytes: VecDeque<u8>,
 }
 
 impl LineBuffer {
     /// Returns the lines that `bytes` completes. A lone carriage return also ends a line, so progress bars stay live.
     fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
-        self.recent.extend(bytes);
-        self.recent.drain(..self.recent.len().saturating_sub(TAIL_BYTES));
+        self.recent_bytes.extend(bytes);
+        self.recent_bytes.drain(..self.recent_bytes.len().saturating_sub(TAIL_BYTES));
         let mut complete = Vec::new();
         for piece in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
-            if self.partial.ends_with(b"\r") && piece != b"\n" {
-                self.move_line(&mut complete);
+            if self.partial_line.ends_with(b"\r") && piece != b"\n" {
+                self.flush_labelled_line(&mut complete);
             }
-            self.partial.extend(piece);
+            self.partial_line.extend(piece);
             if piece.ends_with(b"\n") {
-                self.move_line(&mut complete);
-            } else if self.partial.len() > MAX_LINE_BYTES {
+                self.flush_labelled_line(&mut complete);
+            } else if self.partial_line.len() > MAX_LINE_BYTES {
                 complete.extend(self.finish());
             }
         }
@@ -113,20 +113,20 @@ impl LineBuffer {
 
     fn finish(&mut self) -> Vec<u8> {
         let mut line = Vec::new();
-        if !self.partial.is_empty() {
-            self.partial.push(b'\n');
-            self.move_line(&mut line);
+        if !self.partial_line.is_empty() {
+            self.partial_line.push(b'\n');
+            self.flush_labelled_line(&mut line);
         }
         line
     }
 
-    fn move_line(&mut self, output: &mut Vec<u8>) {
+    fn flush_labelled_line(&mut self, output: &mut Vec<u8>) {
         output.extend(self.label.as_bytes());
-        output.append(&mut self.partial);
+        output.append(&mut self.partial_line);
     }
 
-    fn tail(&mut self) -> Vec<String> {
-        let text = String::from_utf8_lossy(self.recent.make_contiguous());
+    fn last_lines(&mut self) -> Vec<String> {
+        let text = String::from_utf8_lossy(self.recent_bytes.make_contiguous());
         text.lines().skip(text.lines().count().saturating_sub(TAIL_LINES)).map(str::to_owned).collect()
     }
 }
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labelled_lines_do_not_depend_on_write_boundaries() {
+    fn each_line_gets_one_host_prefix_for_any_chunk_size() {
         let text = b"one\n\ntwo\r\n10%\r20%\n\xff";
         for size in 1..=text.len() {
             let mut lines = LineBuffer { label: "a: ".to_owned(), ..LineBuffer::default() };
@@ -151,6 +151,6 @@ mod tests {
         let mut lines = LineBuffer::default();
         assert!(lines.push(&vec![b'x'; MAX_LINE_BYTES]).is_empty());
         assert_eq!(lines.push(b"x").len(), MAX_LINE_BYTES + 2);
-        assert_eq!(lines.tail().concat().len(), TAIL_BYTES);
+        assert_eq!(lines.last_lines().concat().len(), TAIL_BYTES);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use super::remote::SILENCE_POLL_INTERVAL;
+use super::remote::NO_RESPONSE_POLL_INTERVAL;
 use crate::cli::host_query::HostQuery;
 use crate::client::Client;
 use crate::model::{HostView, NodeId, Timestamp};
@@ -29,9 +29,9 @@ impl HostMonitor {
     }
 
     /// The state of a host that was chosen at `chosen_at`.
-    pub fn check(&self, host: NodeId, chosen_at: Timestamp) -> Liveness {
+    pub fn host_liveness(&self, host: NodeId, chosen_at: Timestamp) -> Liveness {
         let mut cache = self.cache.lock().expect("a panic ends the process");
-        cache.take_if(|(_, fetched_at)| clock::now().since(*fetched_at) >= SILENCE_POLL_INTERVAL / 2);
+        cache.take_if(|(_, fetched_at)| clock::now().since(*fetched_at) >= NO_RESPONSE_POLL_INTERVAL / 2);
         let (hosts, fetched_at) = cache.get_or_insert_with(|| {
             let client = Client::connect(&self.query.daemon, &self.query.settings.environment);
             (client.and_then(|mut client| client.hosts()).map(|table| table.hosts).unwrap_or_default(), clock::now())

@@ -6,7 +6,7 @@ use std::{env, io};
 
 use nix::unistd::{Uid, User};
 
-use super::environment::{CallerContext, EnvInheritance};
+use super::environment::{CallerEnvironment, EnvInheritance};
 use super::remote::{JobHandle, RemoteJob};
 use super::streams::Streams;
 use super::terminal;
@@ -17,7 +17,7 @@ use crate::config::export::Export;
 use crate::facts::Gpus;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::DaemonLocator;
-use crate::launch::job::frames::{JobSpec, Role};
+use crate::launch::job::frames::{JobRole, JobSpec};
 use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
@@ -26,20 +26,20 @@ use crate::model::HostView;
 pub(crate) struct JobPlan {
     /// The parts of the job that do not depend on its host.
     pub spec: JobSpec,
-    pub context: CallerContext,
+    pub context: CallerEnvironment,
     pub export: Export,
     pub daemon: DaemonSelector,
     pub gpus_by_uuid: bool,
     /// The values of `-L`. With several hosts, they apply to the first.
     pub port_forwards: Vec<OsString>,
     /// Whether several logins run at once, so that their prompts would compete for the terminal.
-    pub is_concurrent: bool,
+    pub has_concurrent_logins: bool,
     /// Whether the job's output goes to a terminal.
-    pub is_watched: bool,
+    pub is_output_to_terminal: bool,
     /// Whether to name the host when the command has started.
-    pub announces_host: bool,
+    pub prints_host_name: bool,
     /// Whether the user has been told that a job gets only the minimal environment.
-    pub has_printed_export_notice: AtomicBool,
+    pub has_warned_of_minimal_env: AtomicBool,
     pub console: Console,
 }
 
@@ -48,18 +48,22 @@ pub(crate) struct PlacedJob {
     pub host: HostView,
     pub spec: JobSpec,
     transport: Transport,
-    announcement: Option<String>,
+    start_message: Option<String>,
     console: Console,
 }
 
 impl JobPlan {
-    pub fn place(&self, Connection { host, grant, ssh, is_name_trusted }: Connection, role: Role) -> PlacedJob {
+    pub fn assign_to_host(
+        &self,
+        Connection { host, grant, ssh, is_name_trusted }: Connection,
+        role: JobRole,
+    ) -> PlacedJob {
         let port_forwards =
-            if matches!(role, Role::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
-        let transport = Transport::new(ssh, port_forwards, self.is_concurrent);
+            if matches!(role, JobRole::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
+        let transport = Transport::new(ssh, port_forwards, self.has_concurrent_logins);
         let inheritance = self.inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
         let mut variables = self.context.variables(inheritance);
-        if self.is_watched && self.spec.terminal.is_none() {
+        if self.is_output_to_terminal && self.spec.terminal.is_none() {
             // Python would buffer its output, because it sees a pipe.
             variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
         }
@@ -67,9 +71,9 @@ impl JobPlan {
             variables.insert(0, ("TERM".into(), terminal_type));
         }
         let ticket = grant.and_then(|grant| ReservationTicket::new(host.id, grant, self.gpus_by_uuid, &self.daemon));
-        let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.devices, false));
+        let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
-        let has_gpus = Gpus::from_host_with_all_slots(&host).is_some_and(|gpus| !gpus.list.is_empty());
+        let has_gpus = Gpus::from_host_including_unusable(&host).is_some_and(|gpus| !gpus.list.is_empty());
         let hides_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
         let spec = JobSpec {
             variables,
@@ -79,12 +83,18 @@ impl JobPlan {
             hide_reserved_gpus: hides_gpus.then(|| DaemonLocator::new(host.id, &self.daemon)),
             ..self.spec.clone()
         };
-        let announcement = self.announces_host.then(|| format!("running on {}{devices}", host.name));
-        PlacedJob { host, spec, transport, announcement, console: self.console.clone() }
+        let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
+        PlacedJob { host, spec, transport, start_message, console: self.console.clone() }
     }
 
     /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
-    fn inheritance(&self, host: &HostView, is_name_trusted: bool, user: Option<&str>, role: &Role) -> EnvInheritance {
+    fn inheritance(
+        &self,
+        host: &HostView,
+        is_name_trusted: bool,
+        user: Option<&str>,
+        role: &JobRole,
+    ) -> EnvInheritance {
         let is_own_account =
             |user: &&str| User::from_uid(Uid::current()).ok().flatten().is_some_and(|own| own.name == *user);
         let reason = match (self.export, user.filter(|user| !is_own_account(user))) {
@@ -94,10 +104,10 @@ impl JobPlan {
             (Export::Auto, None) if !is_name_trusted => {
                 format!("the name {} does not resolve to that host and [ssh] names is not set", host.name)
             }
-            (Export::Auto, None) if matches!(role, Role::Worker { .. }) => return EnvInheritance::SearchPaths,
+            (Export::Auto, None) if matches!(role, JobRole::Worker { .. }) => return EnvInheritance::SearchPaths,
             (Export::Auto, None) => return EnvInheritance::All,
         };
-        if !self.has_printed_export_notice.swap(true, Ordering::Relaxed) {
+        if !self.has_warned_of_minimal_env.swap(true, Ordering::Relaxed) {
             self.console.info(format_args!(
                 "passing only a minimal environment, because {reason}; use --export all to pass everything"
             ));
@@ -109,24 +119,24 @@ impl JobPlan {
 impl PlacedJob {
     /// Starts the login.
     pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
-        let (host, console, announcement) = (self.host.name.clone(), self.console.clone(), self.announcement.clone());
+        let (host, console, start_message) = (self.host.name.clone(), self.console.clone(), self.start_message.clone());
         let has_terminal = self.spec.terminal.is_some();
-        let needs_version_2 = [
+        let protocol_v2_features = [
             (has_terminal, "allocate a terminal"),
             (self.spec.process.is_some(), "apply your umask and limits"),
             (self.spec.hide_reserved_gpus.is_some(), "hide reserved GPUs"),
         ];
         let on_start = move |version, job: JobHandle| {
             let unsupported: Vec<_> =
-                needs_version_2.iter().filter(|(is_used, _)| *is_used).map(|(_, text)| *text).collect();
+                protocol_v2_features.iter().filter(|(is_used, _)| *is_used).map(|(_, text)| *text).collect();
             if version < 2 && !unsupported.is_empty() {
                 console.warn(format_args!("{host} has an older peermon, which cannot {}", unsupported.join(" or ")));
             }
-            announcement.inspect(|text| console.info(text));
+            start_message.inspect(|text| console.info(text));
             if version >= 2 && has_terminal {
                 // The window may have changed while the job waited.
                 job.resize(terminal::size());
-                if let Err(error) = terminal::watch_size(move |size| job.resize(size)) {
+                if let Err(error) = terminal::watch_window_size(move |size| job.resize(size)) {
                     console.warn(format_args!("cannot follow the window size: {error}"));
                 }
                 terminal::enter_raw_mode();

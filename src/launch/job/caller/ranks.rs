@@ -17,7 +17,7 @@ use super::signals::SignalRelay;
 use super::status::describe_signal;
 use super::streams::Streams;
 use crate::cli::console::Console;
-use crate::launch::job::frames::{JobEnd, Role};
+use crate::launch::job::frames::{JobEnd, JobRole};
 use crate::launch::job::rendezvous;
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
@@ -42,15 +42,23 @@ pub(super) fn run(
     let signal_sender = sender.clone();
     signals.forward_to(move |signal| signal_sender.send(Event::Signal(signal)).is_ok());
     for (rank, connection) in connections.into_iter().enumerate() {
-        let mut placed = plan.place(connection, Role::Rank { address: hosts[rank].address, is_first: rank == 0 });
+        let mut placed =
+            plan.assign_to_host(connection, JobRole::Rank { address: hosts[rank].address, is_first: rank == 0 });
         placed.spec.variables.splice(..0, rendezvous::variables(&hosts, rank, gpus));
-        jobs.push(start(rank, placed, hosts.len() > 1, sender.clone(), Arc::clone(monitor), plan.console.clone())?);
+        jobs.push(start_rank(
+            rank,
+            placed,
+            hosts.len() > 1,
+            sender.clone(),
+            Arc::clone(monitor),
+            plan.console.clone(),
+        )?);
     }
-    let outcomes = coordinate(&jobs, &hosts, &events, &plan.console);
+    let outcomes = supervise_ranks(&jobs, &hosts, &events, &plan.console);
     Ok(outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect())
 }
 
-fn start(
+fn start_rank(
     rank: usize,
     placed: PlacedJob,
     label_output: bool,
@@ -62,13 +70,14 @@ fn start(
     let job = placed.start(if label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
     let handle = job.handle();
     thread::spawn(move || {
-        let outcome = foreground::wait(job, &placed, &monitor, &console, |port| drop(events.send(Event::Ready(port))));
+        let outcome =
+            foreground::wait_for_job(job, &placed, &monitor, &console, |port| drop(events.send(Event::Ready(port))));
         let _ = events.send(Event::Finished(rank, output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome)));
     });
     Ok(handle)
 }
 
-fn coordinate(
+fn supervise_ranks(
     jobs: &[JobHandle],
     hosts: &[HostView],
     events: &Receiver<Event>,
@@ -131,7 +140,7 @@ mod tests {
                 assert!(sender.send(event).is_ok());
             }
             let jobs = [JobHandle::disconnected(), JobHandle::disconnected()];
-            coordinate(&jobs, &[], &events, &Console::new("test")).remove(0).1
+            supervise_ranks(&jobs, &[], &events, &Console::new("test")).remove(0).1
         };
         assert!(matches!(first_outcome(None), JobOutcome::Interrupted));
         assert!(matches!(first_outcome(Some(Event::Ready(None))), JobOutcome::Disconnected));

@@ -12,20 +12,20 @@ use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::reader::ReportReader;
+use super::reader::SupervisorMessageReader;
 use super::ssh_messages::SshMessages;
 use super::streams::{Streams, forward_input};
 use super::transport::Transport;
 use crate::launch::job::frames::{
-    self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, JobSpec, Role, WindowSize, WithdrawalReason,
+    self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, WindowSize, WorkerStopReason,
 };
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::Timestamp;
 use crate::os::clock;
-use crate::scheduler::reservation::ledger::HOLDER_ARRIVAL_TIMEOUT;
+use crate::scheduler::reservation::ledger::JOB_START_TIMEOUT;
 
 /// The user is warned after this long without contact.
-pub(crate) const SILENCE_WARNING_AFTER: Duration = Duration::from_secs(15);
+pub(crate) const NO_RESPONSE_WARNING_AFTER: Duration = Duration::from_secs(15);
 
 /// After this long without contact, gossip that the host is down is believed.
 const HEARTBEAT_OVERDUE_AFTER: Duration = Duration::from_secs(3);
@@ -34,7 +34,7 @@ const HEARTBEAT_OVERDUE_AFTER: Duration = Duration::from_secs(3);
 const WORKER_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a silent connection is checked.
-pub(super) const SILENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const NO_RESPONSE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time beyond the grace period for the host to confirm that a stopped job has ended.
 const STOP_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,13 +43,13 @@ const STOP_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 const STALLED_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time for ssh to exit by itself once the job is over.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What happens while the job runs.
 #[derive(Debug)]
 pub(crate) enum JobNotice {
     Warning(String),
-    /// The login has taken [`SILENCE_WARNING_AFTER`].
+    /// The login has taken [`NO_RESPONSE_WARNING_AFTER`].
     SlowLogin,
     Silent,
     Recovered,
@@ -58,7 +58,7 @@ pub(crate) enum JobNotice {
     /// The rank awaits [`JobHandle::start`]. The first rank offers a free port.
     Ready(Option<u16>),
     Started,
-    Leaving(WithdrawalReason),
+    Leaving(WorkerStopReason),
 }
 
 /// The result of [`RemoteJob::wait`].
@@ -71,7 +71,7 @@ pub(crate) enum JobOutcome {
     NotConnected {
         code: Option<i32>,
         error: LoginError,
-        could_prompt: bool,
+        ssh_could_prompt_user: bool,
     },
     /// The connection broke after the login, but before the command was allowed to start.
     Interrupted,
@@ -139,7 +139,7 @@ impl JobHandle {
     }
 
     /// Withdraws a worker.
-    pub fn retire(&self) {
+    pub fn request_worker_shutdown(&self) {
         let _ = self.0.send(Event::Send(ControlMessage::Retire));
     }
 
@@ -160,11 +160,11 @@ pub(crate) struct RemoteJob {
     spec: JobSpec,
     sender: Sender<Event>,
     events: Receiver<Event>,
-    outbox: Sender<ControlMessage>,
+    control_sender: Sender<ControlMessage>,
     /// Taken when the supervisor has greeted. Until then, shell startup files could consume what is sent.
     unopened_control_channel: Option<(ChildStdin, Receiver<ControlMessage>)>,
     ssh_messages: SshMessages,
-    could_prompt: bool,
+    ssh_could_prompt_user: bool,
     /// Whether the command is known not to have started, although the supervisor has greeted.
     awaits_start_permission: bool,
 }
@@ -177,18 +177,23 @@ impl RemoteJob {
         streams: Streams,
         on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
-        let mut ssh = transport.open(spec.nice)?;
+        let mut ssh = transport.spawn_supervisor_over_ssh(spec.nice)?;
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
         let ((stdin, stdout), stderr) = pipes.expect("all three are piped");
-        let ((sender, events), (outbox, queued)) = (channel::unbounded(), channel::unbounded());
+        let ((sender, events), (control_sender, queued)) = (channel::unbounded(), channel::unbounded());
         let (permit_sender, permits) = channel::unbounded();
-        let Streams { input, is_terminal, output, errors } = streams;
+        let Streams { input, is_terminal, output, stderr_writer: errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
         let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt);
-        let reader = ReportReader { events: sender.clone(), input_credit_sender: permit_sender, output, errors };
+        let reader = SupervisorMessageReader {
+            events: sender.clone(),
+            input_ready_sender: permit_sender,
+            output,
+            stderr_writer: errors,
+        };
         let handle = JobHandle(sender.clone());
         thread::spawn(move || reader.run(BufReader::new(stdout), |version| on_start(version, handle)));
-        let (input_outbox, input_events) = (outbox.clone(), sender.clone());
+        let (input_outbox, input_events) = (control_sender.clone(), sender.clone());
         thread::spawn(move || {
             if let Err(error) = forward_input(input, is_terminal, &permits, &input_outbox) {
                 let _ = input_events.send(Event::StreamFailed(error));
@@ -196,14 +201,14 @@ impl RemoteJob {
         });
         Ok(Self {
             ssh,
-            awaits_start_permission: matches!(spec.role, Role::Rank { .. }),
+            awaits_start_permission: matches!(spec.role, JobRole::Rank { .. }),
             spec,
             sender,
             events,
-            outbox,
+            control_sender,
             unopened_control_channel: Some((stdin, queued)),
             ssh_messages,
-            could_prompt: transport.may_prompt,
+            ssh_could_prompt_user: transport.may_prompt,
         })
     }
 
@@ -213,7 +218,7 @@ impl RemoteJob {
 
     /// Waits for the end of the job, then closes the connection.
     pub fn wait(mut self, notify: impl FnMut(JobNotice)) -> JobOutcome {
-        let outcome = self.monitor(notify);
+        let outcome = self.monitor_until_job_ends(notify);
         if !matches!(
             outcome,
             Some(
@@ -224,31 +229,31 @@ impl RemoteJob {
                     | JobOutcome::Rebooted
             )
         ) {
-            self.ssh_messages.await_end(EXIT_TIMEOUT);
+            self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT);
         }
         // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works.
         let _ = kill(Pid::from_raw(self.ssh.id().cast_signed()), Signal::SIGHUP);
-        self.ssh_messages.await_end(EXIT_TIMEOUT);
+        self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT);
         let _ = self.ssh.kill();
         let code = self.ssh.wait().ok().and_then(|status| status.code());
         let outcome = outcome.unwrap_or_else(|| {
             let error = LoginError::from_messages(&self.ssh_messages.text());
-            JobOutcome::NotConnected { code, error, could_prompt: self.could_prompt }
+            JobOutcome::NotConnected { code, error, ssh_could_prompt_user: self.ssh_could_prompt_user }
         });
         // A network error becomes part of peermon's own message, and a cancelled login's errors would mislead.
         if !matches!(outcome, JobOutcome::Cancelled(_) | JobOutcome::NotConnected { error: LoginError::Network(_), .. })
         {
-            self.ssh_messages.print_held_messages();
+            self.ssh_messages.print_deferred_messages();
         }
         outcome
     }
 
     /// Returns `None` if ssh has ended before the supervisor greeted.
-    fn monitor(&mut self, mut notify: impl FnMut(JobNotice)) -> Option<JobOutcome> {
+    fn monitor_until_job_ends(&mut self, mut notify: impl FnMut(JobNotice)) -> Option<JobOutcome> {
         let (mut last_contact, mut is_writing, mut is_silent) = (clock::now(), false, false);
         let (mut stop, mut failure): (Option<(Signal, Timestamp)>, _) = (None, None);
         let outcome = loop {
-            let (event, now) = (self.events.recv_timeout(SILENCE_POLL_INTERVAL), clock::now());
+            let (event, now) = (self.events.recv_timeout(NO_RESPONSE_POLL_INTERVAL), clock::now());
             let is_overdue = !is_writing && now.since(last_contact) >= HEARTBEAT_OVERDUE_AFTER;
             match event {
                 Ok(Event::LoginFailed) => return None,
@@ -259,7 +264,7 @@ impl RemoteJob {
                 Ok(Event::AwaitsPermission) => self.awaits_start_permission = true,
                 Ok(Event::Contact) => (last_contact, is_writing) = (now, false),
                 Ok(Event::Writing) => (last_contact, is_writing) = (now, true),
-                Ok(Event::JobNotice(JobNotice::Ready(_))) if !matches!(self.spec.role, Role::Rank { .. }) => {
+                Ok(Event::JobNotice(JobNotice::Ready(_))) if !matches!(self.spec.role, JobRole::Rank { .. }) => {
                     self.send(ControlMessage::Start(0));
                 }
                 Ok(Event::JobNotice(notice)) => notify(notice),
@@ -284,10 +289,13 @@ impl RemoteJob {
             let silence = if is_writing { Duration::ZERO } else { now.since(last_contact) };
             let is_logging_in = self.unopened_control_channel.is_some();
             if let Some((signal, stopped_at)) = stop {
-                let is_unconfirmed = now.since(stopped_at) >= self.spec.grace + STOP_CONFIRM_TIMEOUT;
-                if is_writing && (is_unconfirmed || now.since(stopped_at.max(last_contact)) >= STALLED_OUTPUT_TIMEOUT) {
+                let is_stop_confirmation_overdue = now.since(stopped_at) >= self.spec.grace + STOP_CONFIRM_TIMEOUT;
+                if is_writing
+                    && (is_stop_confirmation_overdue
+                        || now.since(stopped_at.max(last_contact)) >= STALLED_OUTPUT_TIMEOUT)
+                {
                     break JobOutcome::Cancelled(signal);
-                } else if is_unconfirmed {
+                } else if is_stop_confirmation_overdue {
                     break if self.awaits_start_permission {
                         JobOutcome::Cancelled(signal)
                     } else {
@@ -298,7 +306,7 @@ impl RemoteJob {
             if silence >= if is_logging_in { self.login_timeout() } else { self.spec.lost_after } {
                 break if is_logging_in { JobOutcome::LoginTimedOut } else { JobOutcome::TimedOut };
             }
-            if is_silent != (silence >= SILENCE_WARNING_AFTER) {
+            if is_silent != (silence >= NO_RESPONSE_WARNING_AFTER) {
                 is_silent = !is_silent;
                 notify(match (is_logging_in, is_silent) {
                     (true, _) => JobNotice::SlowLogin,
@@ -324,20 +332,20 @@ impl RemoteJob {
 
     fn send(&mut self, message: ControlMessage) {
         self.awaits_start_permission &= !matches!(message, ControlMessage::Start(_));
-        let _ = self.outbox.send(message);
+        let _ = self.control_sender.send(message);
     }
 
     fn login_timeout(&self) -> Duration {
         let extra = match self.spec.role {
-            Role::Worker { .. } => WORKER_LOGIN_TIMEOUT,
-            Role::Single | Role::Rank { .. } => HOLDER_ARRIVAL_TIMEOUT,
+            JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
+            JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };
         self.spec.lost_after + extra
     }
 
     fn open_control_channel(&mut self) {
         let Some((mut ssh, queued)) = self.unopened_control_channel.take() else { return };
-        self.ssh_messages.print_held_messages();
+        self.ssh_messages.print_deferred_messages();
         let spec = self.spec.clone();
         thread::spawn(move || -> io::Result<()> {
             frames::write(&mut ssh, &spec)?;

@@ -32,14 +32,14 @@ pub(crate) enum StartFailure {
 
 /// Classifies the outcomes of one command's jobs.
 #[derive(Default)]
-pub(crate) struct StartFailures {
+pub(crate) struct StartFailureTracker {
     unexplained_disconnects: BTreeMap<NodeId, u32>,
     failed_takeovers: BTreeMap<NodeId, u32>,
 }
 
-impl StartFailures {
+impl StartFailureTracker {
     /// Returns `None` if the outcome is final.
-    pub fn classify(&mut self, host: NodeId, outcome: &JobOutcome) -> Option<StartFailure> {
+    pub fn record_and_classify_outcome(&mut self, host: NodeId, outcome: &JobOutcome) -> Option<StartFailure> {
         match outcome {
             JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => Some(match error {
                 LoginError::Network(_) => StartFailure::Temporary,

@@ -24,9 +24,9 @@ pub(crate) struct SignalRelay(Arc<Mutex<RelayState>>);
 
 #[derive(Default)]
 struct RelayState {
-    receiver: Option<Box<dyn FnMut(Signal) -> bool + Send>>,
+    signal_handler: Option<Box<dyn FnMut(Signal) -> bool + Send>>,
     /// What a signal would stop, such as "the job on node3".
-    subject: Option<String>,
+    job_description: Option<String>,
     first_signal: Option<Signal>,
     /// Disconnects when the signal has been announced.
     signal_message_printed: Option<Receiver<()>>,
@@ -42,33 +42,34 @@ impl SignalRelay {
         let shared = relay.clone();
         thread::spawn(move || {
             for signal in signals.forever().flat_map(Signal::try_from) {
-                shared.handle(signal, exit_timeout, &console);
+                shared.handle_signal(signal, exit_timeout, &console);
             }
         });
         Ok(relay)
     }
 
     /// Replaces the receiver. If it returns false, the signal has its default effect.
-    pub fn forward_to(&self, receiver: impl FnMut(Signal) -> bool + Send + 'static) {
-        self.state().receiver = Some(Box::new(receiver));
+    pub fn forward_to(&self, signal_handler: impl FnMut(Signal) -> bool + Send + 'static) {
+        self.state().signal_handler = Some(Box::new(signal_handler));
     }
 
     /// Sets what the message about a signal names. Without a subject there is no message.
-    pub fn set_subject(&self, subject: Option<String>) {
-        self.state().subject = subject;
+    pub fn set_job_description(&self, job_description: Option<String>) {
+        self.state().job_description = job_description;
     }
 
     /// The first signal that has arrived.
-    pub fn received(&self) -> Option<Signal> {
+    pub fn first_received_signal(&self) -> Option<Signal> {
         self.state().first_signal
     }
 
     /// Prints the error of `status`, if any, and returns its code.
-    pub fn finish(&self, status: JobStatus, console: &Console) -> i32 {
+    pub fn print_error_and_get_exit_code(&self, status: JobStatus, console: &Console) -> i32 {
         let (code, console) = (status.code, console.clone());
-        let Some(signal) = self.received() else { return status.report(&console) };
+        let Some(signal) = self.first_received_signal() else { return status.print_error_and_get_exit_code(&console) };
         self.wait_for_signal_message();
-        let _ = run_in_background(move || _ = status.report(&console)).recv_timeout(PRINT_TIMEOUT);
+        let _ =
+            run_in_background(move || _ = status.print_error_and_get_exit_code(&console)).recv_timeout(PRINT_TIMEOUT);
         // A shell leaves a loop on Ctrl-C only if its child died of the signal.
         if signal == Signal::SIGINT && code == 128 + signal as i32 {
             let _ = emulate_default_handler(signal as i32);
@@ -76,29 +77,29 @@ impl SignalRelay {
         code
     }
 
-    fn handle(&self, signal: Signal, exit_timeout: Duration, console: &Console) {
+    fn handle_signal(&self, signal: Signal, exit_timeout: Duration, console: &Console) {
         let mut state = self.state();
         if state.first_signal.is_none() {
             state.first_signal = Some(signal);
-            if let Some(subject) = state.subject.clone() {
+            if let Some(job_description) = state.job_description.clone() {
                 let console = console.clone();
                 state.signal_message_printed = Some(run_in_background(move || {
-                    terminal::restore();
-                    console.info(format_args!("received {signal}; stopping {subject}"));
+                    terminal::leave_raw_mode();
+                    console.info(format_args!("received {signal}; stopping {job_description}"));
                 }));
             }
             thread::spawn(move || {
                 thread::sleep(exit_timeout);
-                terminal::restore();
+                terminal::leave_raw_mode();
                 process::exit(128 + signal as i32);
             });
         }
         let is_forwarded = matches!(signal, Signal::SIGINT | Signal::SIGTERM)
-            && state.receiver.as_mut().is_some_and(|receiver| receiver(signal));
+            && state.signal_handler.as_mut().is_some_and(|signal_handler| signal_handler(signal));
         drop(state);
         if !is_forwarded {
             self.wait_for_signal_message();
-            terminal::restore();
+            terminal::leave_raw_mode();
             let _ = emulate_default_handler(signal as i32);
         }
     }

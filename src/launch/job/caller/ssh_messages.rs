@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crossbeam::channel::{self, Receiver};
 
-use super::streams::{SharedWriter, write_shared};
+use super::streams::{SharedWriter, lock_and_write};
 use crate::launch::job::frames;
 
 /// Room for a long banner. Beyond it, nothing is held back or recorded.
@@ -18,73 +18,78 @@ const HARMLESS_MESSAGES: [&str; 2] = ["Session open refused by peer", "already e
 
 /// ssh's error stream.
 pub(super) struct SshMessages {
-    record: Arc<Mutex<CapturedStderr>>,
-    errors: SharedWriter,
+    captured_stderr: Arc<Mutex<CapturedStderr>>,
+    stderr_writer: SharedWriter,
     /// Disconnects at the end of the stream.
-    ended: Receiver<()>,
+    eof_receiver: Receiver<()>,
 }
 
 struct CapturedStderr {
     text: Vec<u8>,
     /// Whether `text` has not been written yet.
-    is_held_back: bool,
+    is_printing_deferred: bool,
 }
 
 impl SshMessages {
-    /// Unless ssh may prompt, its messages are held back until [`SshMessages::print_held_messages`].
-    pub fn relay(mut stderr: ChildStderr, errors: SharedWriter, may_prompt: bool) -> Self {
-        let record = Arc::new(Mutex::new(CapturedStderr { text: Vec::new(), is_held_back: !may_prompt }));
-        let (running, ended) = channel::bounded(0);
-        let relay = Self { record: Arc::clone(&record), errors: Arc::clone(&errors), ended: ended.clone() };
+    /// Unless ssh may prompt, its messages are held back until [`SshMessages::print_deferred_messages`].
+    pub fn relay(mut stderr: ChildStderr, stderr_writer: SharedWriter, may_prompt: bool) -> Self {
+        let captured_stderr =
+            Arc::new(Mutex::new(CapturedStderr { text: Vec::new(), is_printing_deferred: !may_prompt }));
+        let (running, eof_receiver) = channel::bounded(0);
+        let relay = Self {
+            captured_stderr: Arc::clone(&captured_stderr),
+            stderr_writer: Arc::clone(&stderr_writer),
+            eof_receiver: eof_receiver.clone(),
+        };
         thread::spawn(move || {
             while let Ok(Some(bytes)) = frames::read_chunk(&mut stderr) {
                 relay.push(&bytes);
             }
             drop(running);
         });
-        Self { record, errors, ended }
+        Self { captured_stderr, stderr_writer, eof_receiver }
     }
 
     /// Writes what was held back, and from now on everything at once.
-    pub fn print_held_messages(&self) {
-        let mut record = self.record();
-        if std::mem::take(&mut record.is_held_back) {
-            let text = record.text.clone();
-            drop(record);
+    pub fn print_deferred_messages(&self) {
+        let mut captured_stderr = self.captured_stderr();
+        if std::mem::take(&mut captured_stderr.is_printing_deferred) {
+            let text = captured_stderr.text.clone();
+            drop(captured_stderr);
             self.write(&text);
         }
     }
 
     pub fn text(&self) -> String {
-        String::from_utf8_lossy(&self.record().text).into_owned()
+        String::from_utf8_lossy(&self.captured_stderr().text).into_owned()
     }
 
-    pub fn await_end(&self, timeout: Duration) {
-        let _ = self.ended.recv_timeout(timeout);
+    pub fn wait_for_stderr_eof(&self, timeout: Duration) {
+        let _ = self.eof_receiver.recv_timeout(timeout);
     }
 
     fn push(&self, bytes: &[u8]) {
-        let mut record = self.record();
-        if record.text.len() < CAPTURED_BYTES_MAX {
-            record.text.extend(bytes);
-            if record.is_held_back {
+        let mut captured_stderr = self.captured_stderr();
+        if captured_stderr.text.len() < CAPTURED_BYTES_MAX {
+            captured_stderr.text.extend(bytes);
+            if captured_stderr.is_printing_deferred {
                 return;
             }
         }
-        drop(record);
-        self.print_held_messages();
+        drop(captured_stderr);
+        self.print_deferred_messages();
         self.write(bytes);
     }
 
     fn write(&self, bytes: &[u8]) {
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
             if !HARMLESS_MESSAGES.iter().any(|text| String::from_utf8_lossy(line).contains(text)) {
-                let _ = write_shared(&self.errors, line);
+                let _ = lock_and_write(&self.stderr_writer, line);
             }
         }
     }
 
-    fn record(&self) -> MutexGuard<'_, CapturedStderr> {
-        self.record.lock().expect("a panic ends the process")
+    fn captured_stderr(&self) -> MutexGuard<'_, CapturedStderr> {
+        self.captured_stderr.lock().expect("a panic ends the process")
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use nix::sys::signal::Signal;
 use signal_hook::consts::SIGPIPE;
 
-use super::remote::{JobNotice, JobOutcome, SILENCE_WARNING_AFTER};
+use super::remote::{JobNotice, JobOutcome, NO_RESPONSE_WARNING_AFTER};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::frames::{JobEnd, JobSpec};
@@ -64,7 +64,11 @@ impl JobStatus {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
                 fail(Exit::Failed, format!("found no current peermon on {host}"), hint)
             }
-            JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED) | None, error, could_prompt } => {
+            JobOutcome::NotConnected {
+                code: Some(EXIT_SSH_FAILED) | None,
+                error,
+                ssh_could_prompt_user: could_prompt,
+            } => {
                 let detail =
                     if let LoginError::Network(message) = &error { format!(" ({message})") } else { String::new() };
                 let hint = error.hint(host.as_str(), could_prompt);
@@ -97,7 +101,7 @@ impl JobStatus {
     }
 
     /// Prints the error, if any, and returns the code.
-    pub fn report(self, console: &Console) -> i32 {
+    pub fn print_error_and_get_exit_code(self, console: &Console) -> i32 {
         self.failure.inspect(|failure| console.print_failure(failure));
         self.code
     }
@@ -117,10 +121,10 @@ pub(crate) fn print_notice(notice: &JobNotice, host: &HostName, spec: &JobSpec, 
     match notice {
         JobNotice::Warning(text) => console.warn(format_args!("{host}: {text}")),
         JobNotice::SlowLogin => {
-            console.warn(format_args!("still logging in to {host} after {SILENCE_WARNING_AFTER:?}"))
+            console.warn(format_args!("still logging in to {host} after {NO_RESPONSE_WARNING_AFTER:?}"))
         }
         JobNotice::Silent => console.warn(format_args!(
-            "no contact with {host} for {SILENCE_WARNING_AFTER:?}; the job will be ended after {:?}",
+            "no contact with {host} for {NO_RESPONSE_WARNING_AFTER:?}; the job will be ended after {:?}",
             spec.lost_after
         )),
         JobNotice::Recovered => console.info(format_args!("contact with {host} restored")),

@@ -19,7 +19,7 @@ pub(crate) struct Streams {
     /// The input is a terminal, which cannot be read while the caller is in the background.
     pub is_terminal: bool,
     pub output: Box<dyn Write + Send>,
-    pub errors: Box<dyn Write + Send>,
+    pub stderr_writer: Box<dyn Write + Send>,
 }
 
 impl Streams {
@@ -29,14 +29,14 @@ impl Streams {
             input: Box::new(io::stdin()),
             is_terminal: io::stdin().is_terminal(),
             output: Box::new(io::stdout()),
-            errors: Box::new(io::stderr()),
+            stderr_writer: Box::new(io::stderr()),
         }
     }
 }
 
 pub(super) type SharedWriter = Arc<Mutex<Box<dyn Write + Send>>>;
 
-pub(super) fn write_shared(writer: &SharedWriter, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn lock_and_write(writer: &SharedWriter, bytes: &[u8]) -> io::Result<()> {
     write_blocking(&mut *writer.lock().expect("a panic ends the process"), bytes)
 }
 
@@ -67,12 +67,12 @@ fn retry_until_ready<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Res
 pub(super) fn forward_input(
     mut input: impl Read,
     is_terminal: bool,
-    input_credits: &Receiver<()>,
-    outbox: &Sender<ControlMessage>,
+    input_ready_receiver: &Receiver<()>,
+    control_sender: &Sender<ControlMessage>,
 ) -> io::Result<()> {
     // With TTIN blocked, a background read fails instead of stopping the process and its heartbeats.
     SigSet::from(Signal::SIGTTIN).thread_block()?;
-    for () in input_credits {
+    for () in input_ready_receiver {
         let chunk = loop {
             match retry_until_ready(|| frames::read_chunk(&mut input)) {
                 Err(_) if is_terminal => thread::sleep(HEARTBEAT_INTERVAL),
@@ -80,7 +80,7 @@ pub(super) fn forward_input(
             }
         };
         let is_last = chunk.is_none();
-        if outbox.send(chunk.map_or(ControlMessage::EndOfInput, ControlMessage::Input)).is_err() || is_last {
+        if control_sender.send(chunk.map_or(ControlMessage::EndOfInput, ControlMessage::Input)).is_err() || is_last {
             break;
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn size() -> WindowSize {
 }
 
 /// Reports each new size, until `resize` returns false.
-pub(super) fn watch_size(resize: impl Fn(WindowSize) -> bool + Send + 'static) -> io::Result<()> {
+pub(super) fn watch_window_size(resize: impl Fn(WindowSize) -> bool + Send + 'static) -> io::Result<()> {
     let mut signals = Signals::new([SIGWINCH])?;
     thread::spawn(move || signals.forever().all(|_| resize(size())));
     Ok(())
@@ -36,10 +36,10 @@ pub(super) fn watch_size(resize: impl Fn(WindowSize) -> bool + Send + 'static) -
 pub(super) fn enter_raw_mode() {
     static PANIC_HOOK: Once = Once::new();
     PANIC_HOOK.call_once(|| {
-        let report = panic::take_hook();
+        let previous_panic_hook = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
-            restore();
-            report(panic);
+            leave_raw_mode();
+            previous_panic_hook(panic);
         }));
     });
     let mut saved = saved_modes();
@@ -53,13 +53,13 @@ pub(super) fn enter_raw_mode() {
 }
 
 /// Leaves raw mode. Returns whether the terminal was in it.
-pub(super) fn restore() -> bool {
+pub(super) fn leave_raw_mode() -> bool {
     saved_modes().take().map(|modes| termios::tcsetattr(io::stdin(), OptionalActions::Now, &modes)).is_some()
 }
 
 /// Runs `print` with the terminal in its ordinary mode.
-pub(super) fn outside_raw_mode(print: impl FnOnce()) {
-    let was_raw = restore();
+pub(super) fn run_with_raw_mode_off(print: impl FnOnce()) {
+    let was_raw = leave_raw_mode();
     print();
     if was_raw {
         enter_raw_mode();

@@ -25,7 +25,7 @@ impl Transport {
     pub fn new(ssh: SshCommand, forwards: &[OsString], is_concurrent: bool) -> Self {
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
         let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
-        let config = EffectiveConfig::from_command(&mut ssh.clone().with_flag("-G").into_process());
+        let config = EffectiveConfig::from_command(&mut ssh.clone().with_flag("-G").into_std_command());
         // This ssh ends with the job, and would end every session that shares its connection.
         if config.is_foreground_master {
             ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
@@ -57,7 +57,7 @@ impl Transport {
     }
 
     /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
-    pub fn open(&self, nice: u8) -> io::Result<Child> {
+    pub fn spawn_supervisor_over_ssh(&self, nice: u8) -> io::Result<Child> {
         // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(self.ssh.args());

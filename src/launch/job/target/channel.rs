@@ -11,11 +11,12 @@ use nix::unistd::Pid;
 use serde_bytes::ByteBuf;
 
 use crate::launch::job::frames::{
-    self, ControlMessage, HEARTBEAT_INTERVAL, INPUT_WINDOW_CHUNKS, JobEnd, Report, WindowSize, WithdrawalReason,
+    self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, SupervisorMessage, UNACKED_INPUT_CHUNKS_MAX, WindowSize,
+    WorkerStopReason,
 };
 
 /// The number of threads that are waiting for the caller to accept output.
-static BLOCKED_RELAYS: AtomicUsize = AtomicUsize::new(0);
+static BLOCKED_OUTPUT_THREADS: AtomicUsize = AtomicUsize::new(0);
 
 /// The bytes of output that have been read from the job.
 static RELAYED_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -29,47 +30,47 @@ pub(super) enum Event {
     Signal(Signal),
     Start(u16),
     Resize(WindowSize),
-    Withdraw(WithdrawalReason),
+    Withdraw(WorkerStopReason),
     OutputClosed,
     ChildEnded(Pid, JobEnd),
     Reported,
 }
 
 /// Runs `task` on a thread and delivers its result.
-pub(super) fn spawn(events: &Sender<Event>, task: impl FnOnce(&Sender<Event>) -> Event + Send + 'static) {
+pub(super) fn spawn_event_thread(events: &Sender<Event>, task: impl FnOnce(&Sender<Event>) -> Event + Send + 'static) {
     let events = events.clone();
     thread::spawn(move || events.send(task(&events)));
 }
 
-pub(super) fn send(report: &Report) -> io::Result<()> {
+pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
     frames::write(io::stdout().lock(), report)
 }
 
 pub(super) fn warn(warning: &str) {
-    let _ = send(&Report::Warning(warning.to_owned()));
+    let _ = send_to_caller(&SupervisorMessage::Warning(warning.to_owned()));
 }
 
 pub(super) fn send_heartbeats() {
-    while send(&Report::Heartbeat).is_ok() {
+    while send_to_caller(&SupervisorMessage::Heartbeat).is_ok() {
         thread::sleep(HEARTBEAT_INTERVAL);
     }
 }
 
 /// Sends one of the job's output streams to the caller.
-pub(super) fn relay(mut output: impl Read, to_report: fn(ByteBuf) -> Report) -> Event {
+pub(super) fn forward_output_to_caller(mut output: impl Read, to_report: fn(ByteBuf) -> SupervisorMessage) -> Event {
     while let Ok(Some(bytes)) = frames::read_chunk(&mut output) {
-        BLOCKED_RELAYS.fetch_add(1, Ordering::Relaxed);
+        BLOCKED_OUTPUT_THREADS.fetch_add(1, Ordering::Relaxed);
         RELAYED_BYTES.fetch_add(bytes.len(), Ordering::Relaxed);
         // Keep reading if the caller is gone, so that the job can still print while it shuts down.
-        let _ = send(&to_report(bytes));
-        BLOCKED_RELAYS.fetch_sub(1, Ordering::Relaxed);
+        let _ = send_to_caller(&to_report(bytes));
+        BLOCKED_OUTPUT_THREADS.fetch_sub(1, Ordering::Relaxed);
     }
     Event::OutputClosed
 }
 
 /// Whether output is waiting for the caller to accept it.
 pub(super) fn is_output_blocked() -> bool {
-    BLOCKED_RELAYS.load(Ordering::Relaxed) > 0
+    BLOCKED_OUTPUT_THREADS.load(Ordering::Relaxed) > 0
 }
 
 pub(super) fn relayed_bytes() -> usize {
@@ -78,11 +79,11 @@ pub(super) fn relayed_bytes() -> usize {
 
 /// Passes the caller's input to the job. A chunk of `None` ends it.
 pub(super) fn write_input(mut stdin: File, chunks: &Receiver<Option<ByteBuf>>) -> io::Result<()> {
-    (0..INPUT_WINDOW_CHUNKS).try_for_each(|_| send(&Report::WantInput))?;
+    (0..UNACKED_INPUT_CHUNKS_MAX).try_for_each(|_| send_to_caller(&SupervisorMessage::WantInput))?;
     // If the connection breaks, stdin stays open: the job must not take truncated input for complete.
     loop {
         match chunks.recv() {
-            Ok(Some(bytes)) => stdin.write_all(&bytes).and_then(|()| send(&Report::WantInput))?,
+            Ok(Some(bytes)) => stdin.write_all(&bytes).and_then(|()| send_to_caller(&SupervisorMessage::WantInput))?,
             Ok(None) => return Ok(()),
             Err(_) => thread::park(),
         }
@@ -98,7 +99,7 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
             ControlMessage::EndOfInput => drop(input.send(None)),
             ControlMessage::Start(port) => drop(events.send(Event::Start(port))),
             ControlMessage::Resize(size) => drop(events.send(Event::Resize(size))),
-            ControlMessage::Retire => drop(events.send(Event::Withdraw(WithdrawalReason::Scaled))),
+            ControlMessage::Retire => drop(events.send(Event::Withdraw(WorkerStopReason::Scaled))),
             ControlMessage::Stop(signal_number) => {
                 drop(events.send(Event::Stop(Signal::try_from(signal_number).unwrap_or(Signal::SIGTERM))));
             }

@@ -33,33 +33,33 @@ pub(super) struct Descendants {
     /// Its start time. Older children of the supervisor come from the login shell's startup files.
     start_time: u64,
     /// The job's output streams, as `/proc/PID/fd` shows them.
-    outputs: Vec<PathBuf>,
+    output_stream_paths: Vec<PathBuf>,
     /// Kills the process group if the supervisor dies.
-    kill_guard_process: Child,
+    cleanup_watchdog: Child,
 }
 
 impl Descendants {
-    pub fn new(group: Pid, outputs: Vec<PathBuf>) -> io::Result<Self> {
+    pub fn new(group: Pid, output_stream_paths: Vec<PathBuf>) -> io::Result<Self> {
         let start_time =
             Process::new(group.as_raw()).and_then(|process| process.stat()).map_or(0, |stat| stat.starttime);
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("read -r _; kill -s KILL -- -{group}")]).process_group(0);
-        let kill_guard_process = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let cleanup_watchdog = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         Ok(Self {
             group,
             start_time,
-            outputs,
-            kill_guard_process: kill_guard_process.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))?,
+            output_stream_paths,
+            cleanup_watchdog: cleanup_watchdog.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))?,
         })
     }
 
     /// The running processes in `scope`.
-    pub fn list(&self, scope: ProcessScope) -> Vec<Stat> {
+    pub fn running_processes_in_scope(&self, scope: ProcessScope) -> Vec<Stat> {
         let mut children: BTreeMap<i32, Vec<Stat>> = BTreeMap::new();
         for stat in running_processes() {
             children.entry(stat.ppid).or_default().push(stat);
         }
-        let (marker, kill_guard_process) = (format!("{BACKGROUND_VAR}=1"), self.kill_guard_process.id().cast_signed());
+        let (marker, cleanup_watchdog) = (format!("{BACKGROUND_VAR}=1"), self.cleanup_watchdog.id().cast_signed());
         let (mut found, mut parents) = (Vec::new(), vec![Pid::this().as_raw()]);
         while let Some(parent) = parents.pop() {
             for stat in children.remove(&parent).unwrap_or_default() {
@@ -68,7 +68,7 @@ impl Descendants {
                     Ordering::Equal => stat.pid < self.group.as_raw(),
                     order => order.is_lt(),
                 };
-                if !is_older && stat.pid != kill_guard_process && !has_variable(stat.pid, &marker) {
+                if !is_older && stat.pid != cleanup_watchdog && !has_variable(stat.pid, &marker) {
                     parents.push(stat.pid);
                     found.push(stat);
                 }
@@ -80,12 +80,12 @@ impl Descendants {
 
     /// Whether a process in `scope` is left. One pass can miss a process whose parent exits while the pass runs.
     pub fn is_running(&self, scope: ProcessScope) -> bool {
-        !self.list(scope).is_empty() || !self.list(scope).is_empty()
+        !self.running_processes_in_scope(scope).is_empty() || !self.running_processes_in_scope(scope).is_empty()
     }
 
     /// Errors are ignored, because any process may already have ended.
     pub fn signal(&self, scope: ProcessScope, signal: Signal) {
-        let mut targets = self.list(scope);
+        let mut targets = self.running_processes_in_scope(scope);
         // Unlike a list of processes, this cannot miss a child that is being forked.
         if scope == ProcessScope::All && killpg(self.group, signal).is_ok() {
             targets.retain(|stat| stat.pgrp != self.group.as_raw());
@@ -96,15 +96,15 @@ impl Descendants {
     }
 
     /// Lets the remaining processes outlive the supervisor.
-    pub fn stop_kill_guard(&mut self) {
-        let _ = self.kill_guard_process.kill().and_then(|()| self.kill_guard_process.wait());
+    pub fn stop_cleanup_watchdog(&mut self) {
+        let _ = self.cleanup_watchdog.kill().and_then(|()| self.cleanup_watchdog.wait());
     }
 
     fn has_output_open(&self, pid: i32) -> bool {
         let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         // A terminal is also the standard input of processes whose output goes elsewhere.
         let mut targets = files.filter(|file| file.file_name() != "0").flat_map(|file| fs::read_link(file.path()));
-        targets.any(|target| self.outputs.contains(&target))
+        targets.any(|target| self.output_stream_paths.contains(&target))
     }
 }
 

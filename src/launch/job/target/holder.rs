@@ -17,10 +17,10 @@ use super::processes::{JobLeaderProcess, JobProcesses};
 use super::wrong_gpu::WrongGpuCheck;
 use crate::client::{Client, DaemonEndpoint, DaemonLocation, DaemonSelector};
 use crate::config::Environment;
-use crate::config::client::read_files;
+use crate::config::client::read_settings_files;
 use crate::config::seeds::HostAddress;
 use crate::launch::job::ticket::ReservationTicket;
-use crate::model::reservation::{Hold, HoldAnswer};
+use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
 use crate::os::clock;
 use crate::os::process::background::{self, RESERVATION_PIPE_FD_MIN, RESERVATION_VAR};
 
@@ -54,7 +54,7 @@ enum DaemonAddress {
 }
 
 impl ReservationHolderConfig {
-    fn holder_subcommand(&self, name: &str) -> io::Result<Command> {
+    fn build_hold_subcommand(&self, name: &str) -> io::Result<Command> {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("peermon").args(["hold", name, &serde_json::to_string(self)?]).current_dir("/");
         background::exclude_from_jobs(&mut command);
@@ -72,10 +72,13 @@ impl ReservationHolderConfig {
     /// Returns how long the GPUs have been idle, if the daemon answers.
     fn renew_reservation(&self, age: Duration) -> Option<Duration> {
         let age_seconds = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
-        let hold = Hold { running_on: self.ticket.devices, age_seconds, ..self.ticket.hold_request() };
+        let hold =
+            HoldReservationRequest { running_on: self.ticket.devices, age_seconds, ..self.ticket.hold_request() };
         match self.connect()?.hold(hold).ok()? {
-            HoldAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
-            HoldAnswer::Settling | HoldAnswer::Unavailable | HoldAnswer::WrongDaemon => None,
+            HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
+            HoldReservationAnswer::Settling
+            | HoldReservationAnswer::Unavailable
+            | HoldReservationAnswer::WrongDaemon => None,
         }
     }
 
@@ -84,13 +87,13 @@ impl ReservationHolderConfig {
             seconds @ ..120 => format!("{seconds} seconds"),
             seconds => format!("{} minutes", seconds / 60),
         };
-        self.notify(&format!(
+        self.write_to_job_stderr(&format!(
             "your GPU reservation has lapsed after {idle} without use. Other jobs may now get these GPUs."
         ));
     }
 
     /// Writes a line to the error stream of the job's first process. After a logout there is none.
-    fn notify(&self, message: &str) {
+    fn write_to_job_stderr(&self, message: &str) {
         let flags = OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
         let stream = OpenOptions::new().append(true).custom_flags(flags.bits()).open(self.leader.stderr_path());
         if let Ok(mut stream) = stream
@@ -103,7 +106,7 @@ impl ReservationHolderConfig {
 }
 
 /// Starts a holder for this process and its descendants, and marks `command` as part of the job.
-pub(super) fn start(
+pub(super) fn start_reservation_holder(
     ticket: ReservationTicket,
     kind: JobKind,
     daemon: &DaemonEndpoint,
@@ -111,8 +114,8 @@ pub(super) fn start(
     warn: impl Fn(&str),
 ) -> io::Result<()> {
     command.env(RESERVATION_VAR, ticket.request.to_string());
-    let settings =
-        read_files(&Environment::of_process()).inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
+    let settings = read_settings_files(&Environment::of_process())
+        .inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
     let idle_timeout = settings.ok().and_then(|(settings, _)| settings.ssh.gpu_idle_timeout);
     let config = ReservationHolderConfig {
         ticket,
@@ -126,7 +129,7 @@ pub(super) fn start(
     };
     let (reader, writer) = io::pipe()?;
     let mut parent =
-        config.holder_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        config.build_hold_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let ready = parent.stdout.take().expect("stdout is piped").read_exact(&mut [0]);
     parent.wait()?;
     ready.map_err(|_| io::Error::other("the reservation holder did not start"))?;
@@ -136,14 +139,14 @@ pub(super) fn start(
 }
 
 /// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
-pub(crate) fn detach(config: &ReservationHolderConfig) -> io::Result<()> {
+pub(crate) fn spawn_detached_holder(config: &ReservationHolderConfig) -> io::Result<()> {
     setsid()?;
     background::close_reservation_pipes();
-    config.holder_subcommand("watch")?.spawn().map(drop)
+    config.build_hold_subcommand("watch")?.spawn().map(drop)
 }
 
 /// Holds the reservation. Standard input is the pipe that the job inherits.
-pub(crate) fn watch(config: &ReservationHolderConfig) -> io::Result<()> {
+pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Result<()> {
     // Otherwise `ps` and `top` would show the name "exe".
     nix::sys::prctl::set_name(c"peermon-hold")?;
     let mut job = JobProcesses::new(config.leader, config.ticket.request);
@@ -152,9 +155,9 @@ pub(crate) fn watch(config: &ReservationHolderConfig) -> io::Result<()> {
     io::stdout().write_all(b"\n")?;
     let mut command_seen_at = started;
     let mut wrong_gpu = WrongGpuCheck::new(started, config.ticket.devices);
-    while job.is_running_after(RENEWAL_INTERVAL) {
+    while job.wait_and_check_running(RENEWAL_INTERVAL) {
         if let Some(warning) = wrong_gpu.run_if_due(&job, || config.connect()?.gpu_processes().ok()) {
-            config.notify(&warning);
+            config.write_to_job_stderr(&warning);
         }
         let (now, has_leader) = (clock::now(), config.leader.is_running());
         let idle = config.renew_reservation(now.since(started));

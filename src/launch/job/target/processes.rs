@@ -44,7 +44,7 @@ impl JobLeaderProcess {
 #[derive(Debug)]
 pub(super) struct JobProcesses {
     leader: JobLeaderProcess,
-    env_marker: String,
+    reservation_env_entry: String,
     /// Id and start time of one process of the job. `/proc` is searched only when it ends.
     watched_process: (i32, u64),
     poll_interval: Duration,
@@ -54,14 +54,14 @@ impl JobProcesses {
     pub fn new(leader: JobLeaderProcess, request: u64) -> Self {
         Self {
             leader,
-            env_marker: format!("{RESERVATION_VAR}={request}"),
+            reservation_env_entry: format!("{RESERVATION_VAR}={request}"),
             watched_process: (leader.pid, leader.started),
             poll_interval: POLL_INTERVAL_MIN,
         }
     }
 
     /// Waits for `period`, or returns false as soon as the job has ended.
-    pub fn is_running_after(&mut self, period: Duration) -> bool {
+    pub fn wait_and_check_running(&mut self, period: Duration) -> bool {
         let (deadline, pipe) = (clock::now().after(period), io::stdin());
         // With no events requested, only a hang-up ends the poll.
         let timeout = PollTimeout::try_from(period).unwrap_or(PollTimeout::MAX);
@@ -71,7 +71,9 @@ impl JobProcesses {
         while clock::now() < deadline {
             if !is_running(self.watched_process.0, self.watched_process.1) {
                 // One pass can miss a process that forks and exits while the pass runs.
-                let Some(next) = self.members().next().or_else(|| self.members().next()) else { return false };
+                let Some(next) = self.list_job_processes().next().or_else(|| self.list_job_processes().next()) else {
+                    return false;
+                };
                 self.watched_process = (next.pid, next.starttime);
             }
             thread::sleep(self.poll_interval);
@@ -81,10 +83,10 @@ impl JobProcesses {
     }
 
     /// The processes that are in the leader's session or have the marker.
-    pub fn members(&self) -> impl Iterator<Item = Stat> {
+    pub fn list_job_processes(&self) -> impl Iterator<Item = Stat> {
         let JobLeaderProcess { pid, started: start_time } = self.leader;
         running_processes().filter(move |stat| {
-            stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.env_marker))
+            stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.reservation_env_entry))
         })
     }
 }
@@ -95,16 +97,16 @@ pub(super) fn has_variable(pid: i32, assignment: &str) -> bool {
 }
 
 pub(super) fn running_processes() -> impl Iterator<Item = Stat> {
-    all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat()).filter(has_threads)
+    all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat()).filter(has_live_threads)
 }
 
 fn is_running(pid: i32, start_time: u64) -> bool {
     Process::new(pid)
         .and_then(|process| process.stat())
-        .is_ok_and(|stat| stat.starttime == start_time && has_threads(&stat))
+        .is_ok_and(|stat| stat.starttime == start_time && has_live_threads(&stat))
 }
 
 /// A process whose main thread has exited shows as a zombie while its other threads run.
-fn has_threads(stat: &Stat) -> bool {
+fn has_live_threads(stat: &Stat) -> bool {
     !matches!(stat.state, 'Z' | 'X') || stat.num_threads > 1
 }

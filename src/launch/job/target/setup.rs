@@ -15,14 +15,14 @@ use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Pid, getsid};
 
-use super::channel::{Event, send, spawn, warn};
+use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
 use super::holder::JobKind;
-use super::host_watch::WithdrawalMonitor;
+use super::host_watch::WorkerStopMonitor;
 use super::takeover::{TakeoverError, take_over_reservation};
 use super::terminal;
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
-use crate::launch::job::frames::{JobEnd, JobSpec, ProcessSettings, Report, Role};
+use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
 use crate::launch::job::rendezvous;
 use crate::os::process::background::JOB_ENV_VAR;
 use crate::os::{clock, entropy};
@@ -41,7 +41,7 @@ pub(super) struct Streams {
     pub output: File,
     pub errors: Option<File>,
     /// The job's ends of its output streams, as `/proc/PID/fd` shows them.
-    pub output_names: Vec<PathBuf>,
+    pub output_stream_paths: Vec<PathBuf>,
 }
 
 /// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
@@ -54,7 +54,7 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
         let _ = fs::write("/proc/self/autogroup", spec.nice.to_string());
     }
     let streams = connect_streams(spec, &mut command).map_err(setup_failure("create the job's streams"))?;
-    await_start(spec, &mut command, sender, events)?;
+    wait_for_start_permission(spec, &mut command, sender, events)?;
     // The holder has left by now, so only the job's processes are adopted.
     nix::sys::prctl::set_child_subreaper(true).map_err(setup_failure("become a subreaper"))?;
     if let Some(settings) = spec.process {
@@ -80,7 +80,7 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     let wrapper: &[&str] = if variable(function.as_ref()).is_some() { &["bash", "-c", r#""$0" "$@""#] } else { &[] };
     let mut words = wrapper.iter().map(OsStr::new).chain(spec.command.iter().map(OsString::as_os_str));
     let mut command = if spec.terminal.is_some() {
-        terminal::session_command()
+        terminal::new_session_command()
     } else {
         let mut command = Command::new(words.next().ok_or(JobEnd::NotFound)?);
         command.process_group(0);
@@ -127,7 +127,7 @@ fn select_gpus(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) 
 }
 
 fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
-    let (variables, is_any_visible) = gpu_env::env_hiding_reserved_gpus(&daemon.find()?.1)?;
+    let (variables, is_any_visible) = gpu_env::env_hiding_reserved_gpus(&daemon.find_and_connect()?.1)?;
     command.envs(variables);
     if !is_any_visible {
         warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");
@@ -138,60 +138,63 @@ fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(
 fn connect_streams(spec: &JobSpec, command: &mut Command) -> io::Result<Streams> {
     let name = |stream: &OwnedFd| fs::read_link(format!("/proc/self/fd/{}", stream.as_raw_fd()));
     if let Some(terminal) = spec.terminal {
-        let (master, slave) = terminal::open(terminal)?;
-        let output_names = vec![name(&slave)?];
+        let (master, slave) = terminal::open_pseudo_terminal(terminal)?;
+        let output_stream_paths = vec![name(&slave)?];
         command.stdin(slave.try_clone()?).stdout(slave.try_clone()?).stderr(slave);
-        return Ok(Streams { input: master.try_clone()?, output: master, errors: None, output_names });
+        return Ok(Streams { input: master.try_clone()?, output: master, errors: None, output_stream_paths });
     }
     let pipe = || io::pipe().map(|(reader, writer)| (OwnedFd::from(reader), OwnedFd::from(writer)));
     let ((stdin, input), (output, stdout), (errors, stderr)) = (pipe()?, pipe()?, pipe()?);
-    let output_names = vec![name(&stdout)?, name(&stderr)?];
+    let output_stream_paths = vec![name(&stdout)?, name(&stderr)?];
     command.stdin(stdin).stdout(stdout).stderr(stderr);
-    Ok(Streams { input: input.into(), output: output.into(), errors: Some(errors.into()), output_names })
+    Ok(Streams { input: input.into(), output: output.into(), errors: Some(errors.into()), output_stream_paths })
 }
 
 /// Completes the preparations for the job's role, and waits for the caller's permission. Until it has given that, the
 /// caller knows that it can safely try again elsewhere.
-fn await_start(
+fn wait_for_start_permission(
     spec: &JobSpec,
     command: &mut Command,
     sender: &Sender<Event>,
     events: &Receiver<Event>,
 ) -> Result<(), JobEnd> {
     let request_permission = |port| {
-        let _ = send(&Report::Ready(port));
+        let _ = send_to_caller(&SupervisorMessage::Ready(port));
         loop {
             let event = events.recv_timeout(spec.lost_after).unwrap_or(Event::Disconnected);
             if let Event::Start(port) = event {
                 return Ok(port);
             }
-            check_interruption(&event)?;
+            fail_if_interrupted(&event)?;
         }
     };
-    let confirm = || if spec.version >= 2 { request_permission(None).map(drop) } else { Ok(()) };
+    let ask_permission_if_supported = || if spec.version >= 2 { request_permission(None).map(drop) } else { Ok(()) };
     match &spec.role {
-        Role::Single => {
-            if let Err(error) = rendezvous::set_default_port(command) {
+        JobRole::Single => {
+            if let Err(error) = rendezvous::set_default_master_port(command) {
                 warn(&format!("MASTER_PORT is not set, because no port is free: {error}"));
             }
-            confirm()?;
+            ask_permission_if_supported()?;
         }
-        Role::Rank { address, is_first } => {
-            rendezvous::set_interface(command, *address, warn);
+        JobRole::Rank { address, is_first } => {
+            rendezvous::set_network_interface_env(command, *address, warn);
             let reserved = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
             let reserved = reserved.map_err(setup_failure("find a free port"))?;
-            rendezvous::set_port(command, request_permission(reserved.as_ref().map(|(_listener, port)| *port))?);
+            rendezvous::set_master_port_env(
+                command,
+                request_permission(reserved.as_ref().map(|(_listener, port)| *port))?,
+            );
         }
-        Role::Worker { daemon, .. } => {
-            let watch = WithdrawalMonitor::new(daemon.clone()).map_err(|error| match error {
+        JobRole::Worker { daemon, .. } => {
+            let watch = WorkerStopMonitor::new(daemon.clone()).map_err(|error| match error {
                 FindDaemonError::NoResponse if spec.version >= 2 => JobEnd::NotReserved(error.to_string()),
                 _ => JobEnd::SetupFailed(error.to_string()),
             })?;
-            if let Some(reason) = watch.withdrawal_reason() {
+            if let Some(reason) = watch.worker_stop_reason() {
                 return Err(JobEnd::Declined(reason));
             }
-            confirm()?;
-            spawn(sender, move |_| Event::Withdraw(watch.wait()));
+            ask_permission_if_supported()?;
+            spawn_event_thread(sender, move |_| Event::Withdraw(watch.wait_for_stop_reason()));
         }
     }
     sleep_unless_interrupted(events, Duration::ZERO)
@@ -201,12 +204,12 @@ fn await_start(
 fn sleep_unless_interrupted(events: &Receiver<Event>, duration: Duration) -> Result<(), JobEnd> {
     let deadline = clock::now().after(duration);
     while let Ok(event) = events.recv_timeout(deadline.since(clock::now())) {
-        check_interruption(&event)?;
+        fail_if_interrupted(&event)?;
     }
     Ok(())
 }
 
-fn check_interruption(event: &Event) -> Result<(), JobEnd> {
+fn fail_if_interrupted(event: &Event) -> Result<(), JobEnd> {
     match event {
         Event::Stop(signal) => Err(JobEnd::Signalled(*signal as i32)),
         Event::Signal(_) => Err(JobEnd::Signalled(Signal::SIGTERM as i32)),

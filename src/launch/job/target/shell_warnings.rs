@@ -21,7 +21,7 @@ const STARTUP_FILES: [&str; 10] = [
 ];
 
 /// Warns if one of the user's startup files sets a GPU selector.
-pub(super) fn check_startup_files(warn: impl Fn(&str)) {
+pub(super) fn warn_if_startup_files_set_gpus(warn: impl Fn(&str)) {
     let Some(home) = dirs::home_dir() else { return };
     for file in STARTUP_FILES {
         let text = fs::read(home.join(file)).unwrap_or_default();
@@ -32,7 +32,7 @@ pub(super) fn check_startup_files(warn: impl Fn(&str)) {
 }
 
 /// Warns if the user's default tmux server may be running, because new sessions inherit the server's environment.
-pub(super) fn check_tmux(gpu_indices: &str, warn: impl Fn(&str)) {
+pub(super) fn warn_if_tmux_server_running(gpu_indices: &str, warn: impl Fn(&str)) {
     let mut processes = all_processes().into_iter().flatten().flatten();
     let has_server = processes.any(|process| {
         process.uid().is_ok_and(|uid| uid == privileges::current_uid())

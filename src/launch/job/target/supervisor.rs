@@ -17,12 +17,13 @@ use serde_bytes::ByteBuf;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use super::channel::{self, Event, send, spawn};
+use super::channel::{self, Event, send_to_caller, spawn_event_thread};
 use super::descendants::{Descendants, ProcessScope, reap_child};
 use super::setup::{self, StartedJob, Streams};
 use super::terminal;
 use crate::launch::job::frames::{
-    self, GREETING, HEARTBEAT_INTERVAL, JobEnd, JobSpec, Report, Role, VERSION, WithdrawalReason,
+    self, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER, SupervisorMessage,
+    WorkerStopReason,
 };
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -44,55 +45,55 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reads a job from standard input and supervises it.
 pub(crate) fn supervise() -> io::Result<()> {
-    writeln!(io::stdout(), "{GREETING}")?;
+    writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
     let spec: JobSpec = frames::read(io::stdin().lock())?;
     if spec.version >= 2 {
-        send(&Report::Version(VERSION))?;
+        send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
     }
     thread::spawn(channel::send_heartbeats);
     let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
     let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
-    spawn(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
-    spawn(&sender, move |_| {
+    spawn_event_thread(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
+    spawn_event_thread(&sender, move |_| {
         Event::Signal(signals.forever().flat_map(Signal::try_from).next().unwrap_or(Signal::SIGTERM))
     });
     let StartedJob { pid, variables, streams } = match setup::start(&spec, &sender, &events) {
         Ok(job) => job,
-        Err(end) => return send(&Report::Ended(end)),
+        Err(end) => return send_to_caller(&SupervisorMessage::Ended(end)),
     };
-    let Streams { input, output, errors, output_names } = streams;
+    let Streams { input, output, errors, output_stream_paths: output_names } = streams;
     let mut supervisor = Supervisor {
         descendants: Descendants::new(pid, output_names)?,
         retire: match &spec.role {
-            Role::Worker { retire, .. } => retire.as_ref().map(|line| retire_command(line, variables, pid)),
-            Role::Single | Role::Rank { .. } => None,
+            JobRole::Worker { retire, .. } => retire.as_ref().map(|line| build_retire_command(line, variables, pid)),
+            JobRole::Single | JobRole::Rank { .. } => None,
         },
         terminal: spec.terminal.map(|_| output.try_clone()).transpose()?,
         spec,
         pid,
         sender,
         events,
-        last_contact: Some(clock::now()),
-        open_outputs: 0,
+        last_caller_frame_time: Some(clock::now()),
+        open_output_count: 0,
         end: None,
-        phase: Phase::Running,
-        last_report: None,
+        phase: JobPhase::Running,
+        last_report_thread: None,
     };
-    let _ = send(&Report::Started);
+    let _ = send_to_caller(&SupervisorMessage::Started);
     thread::spawn(move || channel::write_input(input, &chunks));
-    supervisor.relay(Some(output), Report::Stdout);
-    supervisor.relay(errors, Report::Stderr);
-    let ended_children = supervisor.sender.clone();
+    supervisor.spawn_output_relay(Some(output), SupervisorMessage::Stdout);
+    supervisor.spawn_output_relay(errors, SupervisorMessage::Stderr);
+    let child_exit_sender = supervisor.sender.clone();
     thread::spawn(move || {
-        std::iter::from_fn(reap_child).try_for_each(|(pid, end)| ended_children.send(Event::ChildEnded(pid, end)))
+        std::iter::from_fn(reap_child).try_for_each(|(pid, end)| child_exit_sender.send(Event::ChildEnded(pid, end)))
     });
     supervisor.run();
-    supervisor.descendants.stop_kill_guard();
-    supervisor.report_end();
+    supervisor.descendants.stop_cleanup_watchdog();
+    supervisor.report_job_end();
     Ok(())
 }
 
-fn retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString)>, worker: Pid) -> Command {
+fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString)>, worker: Pid) -> Command {
     let mut shell = Command::new("/bin/sh");
     shell.arg("-c").arg(command_line).envs(variables).env("PEERMON_WORKER_PID", worker.to_string()).process_group(0);
     shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -100,7 +101,7 @@ fn retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString)>, wo
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum JobPhase {
     /// The command is running, or has ended and left processes that still write to its output.
     Running,
     /// The command has failed. At the deadline, the processes that still have its output open are stopped.
@@ -132,18 +133,22 @@ struct Supervisor {
     sender: Sender<Event>,
     events: Receiver<Event>,
     /// When the last frame from the caller arrived; `None` once it is gone.
-    last_contact: Option<Timestamp>,
-    open_outputs: u8,
+    last_caller_frame_time: Option<Timestamp>,
+    open_output_count: u8,
     end: Option<JobEnd>,
-    phase: Phase,
+    phase: JobPhase,
     /// The thread that sends the latest report.
-    last_report: Option<JoinHandle<()>>,
+    last_report_thread: Option<JoinHandle<()>>,
 }
 
 impl Supervisor {
     fn run(&mut self) {
-        while self.phase != Phase::Done {
-            self.handle_next_event(if self.phase == Phase::Running { HEARTBEAT_INTERVAL } else { STOP_POLL_INTERVAL });
+        while self.phase != JobPhase::Done {
+            self.handle_next_event(if self.phase == JobPhase::Running {
+                HEARTBEAT_INTERVAL
+            } else {
+                STOP_POLL_INTERVAL
+            });
             self.advance_phase(clock::now());
         }
         self.drain_output();
@@ -152,35 +157,39 @@ impl Supervisor {
     /// Moves to the next phase if it is due.
     fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
-            Phase::Running | Phase::Failed { .. } if self.end.is_some() && self.open_outputs == 0 => {
-                self.phase = Phase::Done;
+            JobPhase::Running | JobPhase::Failed { .. } if self.end.is_some() && self.open_output_count == 0 => {
+                self.phase = JobPhase::Done;
             }
-            Phase::Failed { output_limit, .. }
+            JobPhase::Failed { output_limit, .. }
                 if channel::is_output_blocked() && channel::relayed_bytes() < output_limit =>
             {
-                self.phase = Phase::Failed { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
+                self.phase = JobPhase::Failed { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
-            Phase::Failed { deadline, .. } if deadline <= now => {
-                let writers: Vec<String> =
-                    self.descendants.list(ProcessScope::OutputWriters).into_iter().map(|stat| stat.comm).collect();
+            JobPhase::Failed { deadline, .. } if deadline <= now => {
+                let writers: Vec<String> = self
+                    .descendants
+                    .running_processes_in_scope(ProcessScope::OutputWriters)
+                    .into_iter()
+                    .map(|stat| stat.comm)
+                    .collect();
                 if let [first, others @ ..] = &writers[..] {
                     let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
                     self.warn(format!("the command failed; ending {first}{others}, which still had its output open"));
                 }
-                self.stop(ProcessScope::OutputWriters, Signal::SIGTERM);
+                self.stop_processes(ProcessScope::OutputWriters, Signal::SIGTERM);
             }
-            Phase::Retiring { deadline, .. } if deadline <= now => {
+            JobPhase::Retiring { deadline, .. } if deadline <= now => {
                 self.warn(format!("--retire did not finish within {:?} (--grace)", self.spec.grace));
-                self.stop(ProcessScope::All, Signal::SIGTERM);
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
-            Phase::Stopping { scope, .. } if self.end.is_some() && !self.descendants.is_running(scope) => {
-                self.phase = Phase::Done;
+            JobPhase::Stopping { scope, .. } if self.end.is_some() && !self.descendants.is_running(scope) => {
+                self.phase = JobPhase::Done;
             }
-            Phase::Stopping { kill_at, .. } if self.end.is_some() && kill_at.after(KILL_TIMEOUT) <= now => {
+            JobPhase::Stopping { kill_at, .. } if self.end.is_some() && kill_at.after(KILL_TIMEOUT) <= now => {
                 self.warn("some of the job's processes cannot be killed".to_owned());
-                self.phase = Phase::Done;
+                self.phase = JobPhase::Done;
             }
-            Phase::Stopping { scope, kill_at } if kill_at <= now => self.descendants.signal(scope, Signal::SIGKILL),
+            JobPhase::Stopping { scope, kill_at } if kill_at <= now => self.descendants.signal(scope, Signal::SIGKILL),
             _ => {}
         }
     }
@@ -189,21 +198,21 @@ impl Supervisor {
     fn drain_output(&mut self) {
         let started = clock::now();
         let mut deadline = started.after(OUTPUT_CLOSE_TIMEOUT);
-        while self.open_outputs > 0 && self.last_contact.is_some() && clock::now() < deadline {
+        while self.open_output_count > 0 && self.last_caller_frame_time.is_some() && clock::now() < deadline {
             self.handle_next_event(STOP_POLL_INTERVAL);
-            let may_extend = self.terminal.is_none() || clock::now().since(started) < TERMINAL_DRAIN_TIMEOUT;
-            if may_extend && channel::is_output_blocked() {
+            let may_keep_draining = self.terminal.is_none() || clock::now().since(started) < TERMINAL_DRAIN_TIMEOUT;
+            if may_keep_draining && channel::is_output_blocked() {
                 deadline = clock::now().after(OUTPUT_CLOSE_TIMEOUT);
             }
         }
     }
 
     /// The caller hangs up on receiving the result. That must not signal the job's background processes.
-    fn report_end(mut self) {
-        let Some(end) = self.end.take().filter(|_| self.last_contact.is_some()) else { return };
-        self.report(Report::Ended(end));
-        let report_thread = self.last_report.take();
-        spawn(&self.sender, move |_| {
+    fn report_job_end(mut self) {
+        let Some(end) = self.end.take().filter(|_| self.last_caller_frame_time.is_some()) else { return };
+        self.report(SupervisorMessage::Ended(end));
+        let report_thread = self.last_report_thread.take();
+        spawn_event_thread(&self.sender, move |_| {
             let _ = report_thread.map(JoinHandle::join);
             Event::Reported
         });
@@ -216,36 +225,37 @@ impl Supervisor {
     /// Handles at most one event.
     fn handle_next_event(&mut self, timeout: Duration) {
         match self.events.recv_timeout(timeout) {
-            Ok(Event::Contact) => self.last_contact = self.last_contact.map(|_| clock::now()),
-            Ok(Event::Disconnected) => self.last_contact = None,
-            Ok(Event::Stop(signal)) => self.stop(ProcessScope::All, signal),
+            Ok(Event::Contact) => self.last_caller_frame_time = self.last_caller_frame_time.map(|_| clock::now()),
+            Ok(Event::Disconnected) => self.last_caller_frame_time = None,
+            Ok(Event::Stop(signal)) => self.stop_processes(ProcessScope::All, signal),
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
-                self.stop(ProcessScope::All, Signal::SIGTERM);
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
             Ok(Event::Resize(size)) => drop(self.terminal.as_ref().map(|master| terminal::resize(master, size))),
-            Ok(Event::Withdraw(reason)) if self.phase == Phase::Running => self.withdraw(reason),
-            Ok(Event::OutputClosed) => self.open_outputs -= 1,
+            Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.withdraw_job(reason),
+            Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
             Ok(Event::Start(_) | Event::Withdraw(_) | Event::Reported) | Err(_) => {}
         }
-        self.last_contact = self.last_contact.filter(|time| clock::now().since(*time) < self.spec.lost_after);
-        if self.last_contact.is_none() && !matches!(self.phase, Phase::Stopping { .. }) {
+        self.last_caller_frame_time =
+            self.last_caller_frame_time.filter(|time| clock::now().since(*time) < self.spec.lost_after);
+        if self.last_caller_frame_time.is_none() && !matches!(self.phase, JobPhase::Stopping { .. }) {
             if self.spec.is_shell() {
                 // Closing the terminal hangs the shell up, as under ssh, and spares what was started with nohup.
-                self.phase = Phase::Done;
+                self.phase = JobPhase::Done;
             } else {
-                self.stop(ProcessScope::All, Signal::SIGTERM);
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
         }
     }
 
     fn handle_exit(&mut self, child: Pid, end: JobEnd) {
-        if matches!(self.phase, Phase::Retiring { pid, .. } if pid == child) {
+        if matches!(self.phase, JobPhase::Retiring { pid, .. } if pid == child) {
             if let JobEnd::Exited(code @ 1..) = end {
                 self.warn(format!("--retire exited with status {code}"));
             }
-            return self.stop(ProcessScope::All, Signal::SIGTERM);
+            return self.stop_processes(ProcessScope::All, Signal::SIGTERM);
         }
         if child != self.pid {
             return;
@@ -253,63 +263,69 @@ impl Supervisor {
         let has_failed = end != JobEnd::Exited(0) && !self.spec.is_shell();
         self.end = Some(end);
         match self.spec.role {
-            _ if self.phase != Phase::Running => {}
-            Role::Single if has_failed => {
+            _ if self.phase != JobPhase::Running => {}
+            JobRole::Single if has_failed => {
                 let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_FAILURE_MAX);
-                self.phase = Phase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
+                self.phase = JobPhase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
-            Role::Single if self.terminal.is_some() => self.phase = Phase::Done,
-            Role::Rank { .. } if has_failed => self.stop(ProcessScope::All, Signal::SIGTERM),
-            Role::Worker { .. } => self.stop(ProcessScope::All, Signal::SIGTERM),
-            Role::Single | Role::Rank { .. } => {}
+            JobRole::Single if self.terminal.is_some() => self.phase = JobPhase::Done,
+            JobRole::Rank { .. } if has_failed => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
+            JobRole::Worker { .. } => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
+            JobRole::Single | JobRole::Rank { .. } => {}
         }
     }
 
-    fn withdraw(&mut self, reason: WithdrawalReason) {
-        self.report(Report::Leaving(reason));
-        let Some(mut retire) = self.retire.take() else { return self.stop(ProcessScope::All, Signal::SIGTERM) };
+    fn withdraw_job(&mut self, reason: WorkerStopReason) {
+        self.report(SupervisorMessage::Leaving(reason));
+        let Some(mut retire) = self.retire.take() else {
+            return self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+        };
         match retire.env("PEERMON_REASON", reason.name()).spawn() {
             Ok(mut child) => {
                 let (pid, deadline) = (Pid::from_raw(child.id().cast_signed()), clock::now().after(self.spec.grace));
-                self.phase = Phase::Retiring { pid, deadline };
-                self.relay(child.stdout.take(), Report::Stdout);
-                self.relay(child.stderr.take(), Report::Stderr);
+                self.phase = JobPhase::Retiring { pid, deadline };
+                self.spawn_output_relay(child.stdout.take(), SupervisorMessage::Stdout);
+                self.spawn_output_relay(child.stderr.take(), SupervisorMessage::Stderr);
             }
             Err(error) => {
                 self.warn(format!("cannot run --retire: {error}"));
-                self.stop(ProcessScope::All, Signal::SIGTERM);
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
         }
     }
 
-    fn stop(&mut self, scope: ProcessScope, signal: Signal) {
+    fn stop_processes(&mut self, scope: ProcessScope, signal: Signal) {
         let kill_at = match self.phase {
-            Phase::Done => return,
-            Phase::Stopping { scope: current, kill_at } if current == scope => kill_at,
+            JobPhase::Done => return,
+            JobPhase::Stopping { scope: current, kill_at } if current == scope => kill_at,
             _ => clock::now().after(self.spec.grace),
         };
         self.descendants.signal(scope, signal);
         self.descendants.signal(scope, Signal::SIGCONT);
-        self.phase = Phase::Stopping { scope, kill_at };
+        self.phase = JobPhase::Stopping { scope, kill_at };
     }
 
-    fn relay(&mut self, output: Option<impl Read + Send + 'static>, to_report: fn(ByteBuf) -> Report) {
+    fn spawn_output_relay(
+        &mut self,
+        output: Option<impl Read + Send + 'static>,
+        to_report: fn(ByteBuf) -> SupervisorMessage,
+    ) {
         if let Some(output) = output {
-            spawn(&self.sender, move |_| channel::relay(output, to_report));
-            self.open_outputs += 1;
+            spawn_event_thread(&self.sender, move |_| channel::forward_output_to_caller(output, to_report));
+            self.open_output_count += 1;
         }
     }
 
     fn warn(&mut self, warning: String) {
-        self.report(Report::Warning(warning));
+        self.report(SupervisorMessage::Warning(warning));
     }
 
     /// Sends reports in order, without blocking.
-    fn report(&mut self, report: Report) {
-        let previous = self.last_report.take();
-        self.last_report = Some(thread::spawn(move || {
+    fn report(&mut self, report: SupervisorMessage) {
+        let previous = self.last_report_thread.take();
+        self.last_report_thread = Some(thread::spawn(move || {
             let _ = previous.map(JoinHandle::join);
-            let _ = send(&report);
+            let _ = send_to_caller(&report);
         }));
     }
 }

@@ -12,7 +12,7 @@ use crate::client::{Client, ClientError};
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::FindDaemonError;
 use crate::launch::job::ticket::ReservationTicket;
-use crate::model::reservation::HoldAnswer;
+use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
 
 /// Covers a restart of the daemon, its grace period and a slow first sample.
@@ -51,22 +51,22 @@ pub(super) fn take_over_reservation(
     mut pause: impl FnMut(Duration) -> bool,
 ) -> Result<(), TakeoverError> {
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
-    let (client, held, devices) = loop {
+    let (client, held_gpu_mask, devices) = loop {
         match try_hold_reservation(ticket) {
             Err(error) if error.is_temporary() && clock::now() < deadline && pause(RETRY_DELAY) => {}
             result => break result?,
         }
     };
-    match held {
-        Some(held) => {
-            holder::start(
-                ReservationTicket { devices: held, ..ticket.clone() },
+    match held_gpu_mask {
+        Some(held_gpu_mask) => {
+            holder::start_reservation_holder(
+                ReservationTicket { devices: held_gpu_mask, ..ticket.clone() },
                 kind,
                 client.daemon(),
                 command,
                 &warn,
             )?;
-            if held != ticket.devices {
+            if held_gpu_mask != ticket.devices {
                 warn(&format!("the reservation expired during the login; using {devices} instead"));
             }
         }
@@ -74,11 +74,11 @@ pub(super) fn take_over_reservation(
     }
     command.envs(devices.environment()?);
     if kind == JobKind::Login {
-        shell_warnings::check_startup_files(&warn);
+        shell_warnings::warn_if_startup_files_set_gpus(&warn);
     }
     let mentions_tmux = |word: &OsStr| word.to_string_lossy().contains("tmux");
     if kind == JobKind::Login || command.get_args().chain([command.get_program()]).any(mentions_tmux) {
-        shell_warnings::check_tmux(&devices.index_list(), &warn);
+        shell_warnings::warn_if_tmux_server_running(&devices.index_list(), &warn);
     }
     Ok(())
 }
@@ -114,15 +114,15 @@ pub(crate) fn exec_shell(
 
 /// Returns the daemon, the held GPUs (`None` with an older daemon) and their description.
 fn try_hold_reservation(ticket: &ReservationTicket) -> Result<(Client, Option<u32>, SelectedGpus), TakeoverError> {
-    let (mut client, local_host) = ticket.daemon.find()?;
-    let held = match client.hold(ticket.hold_request()) {
-        Ok(HoldAnswer::Held { devices, .. }) => Some(devices),
-        Ok(HoldAnswer::Settling) => return Err(TakeoverError::NoSample),
-        Ok(HoldAnswer::Unavailable) => return Err(TakeoverError::Expired),
-        Ok(HoldAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
+    let (mut client, local_host) = ticket.daemon.find_and_connect()?;
+    let held_gpu_mask = match client.hold(ticket.hold_request()) {
+        Ok(HoldReservationAnswer::Held { devices, .. }) => Some(devices),
+        Ok(HoldReservationAnswer::Settling) => return Err(TakeoverError::NoSample),
+        Ok(HoldReservationAnswer::Unavailable) => return Err(TakeoverError::Expired),
+        Ok(HoldReservationAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
         Err(error) if error.is_from_older_daemon() => None,
         Err(error) => return Err(error.into()),
     };
-    let devices = SelectedGpus::new(&local_host, held.unwrap_or(ticket.devices), ticket.by_uuid);
-    Ok((client, held, devices.ok_or(TakeoverError::NoSample)?))
+    let devices = SelectedGpus::new(&local_host, held_gpu_mask.unwrap_or(ticket.devices), ticket.by_uuid);
+    Ok((client, held_gpu_mask, devices.ok_or(TakeoverError::NoSample)?))
 }

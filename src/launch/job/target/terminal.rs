@@ -14,7 +14,7 @@ use rustix::termios::{self, InputModes, OptionalActions, SpecialCodeIndex, Winsi
 use crate::launch::job::frames::{TerminalSpec, WindowSize};
 
 /// Returns the master and the job's side of a new terminal.
-pub(super) fn open(spec: TerminalSpec) -> io::Result<(File, OwnedFd)> {
+pub(super) fn open_pseudo_terminal(spec: TerminalSpec) -> io::Result<(File, OwnedFd)> {
     let OpenptyResult { master, slave } = openpty(None, None)?;
     for descriptor in [&master, &slave] {
         fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
@@ -32,8 +32,8 @@ pub(super) fn resize(master: &File, WindowSize { rows, columns }: WindowSize) ->
     Ok(termios::tcsetwinsize(master, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })?)
 }
 
-/// A command that runs [`exec_in_session`] with the arguments that are appended to it.
-pub(super) fn session_command() -> Command {
+/// A command that runs [`exec_in_new_session`] with the arguments that are appended to it.
+pub(super) fn new_session_command() -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon").args(["hold", "terminal", "--"]);
     command
@@ -41,7 +41,7 @@ pub(super) fn session_command() -> Command {
 
 /// Starts a session that is controlled by the terminal on standard input, and executes `program` in it. Returns only on
 /// failure.
-pub(crate) fn exec_in_session(program: &OsString, arguments: &[OsString]) -> io::Error {
+pub(crate) fn exec_in_new_session(program: &OsString, arguments: &[OsString]) -> io::Error {
     match rustix::process::setsid().and_then(|_| rustix::process::ioctl_tiocsctty(io::stdin())) {
         Ok(()) => Command::new(program).args(arguments).exec(),
         Err(error) => error.into(),

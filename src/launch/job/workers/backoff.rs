@@ -13,7 +13,7 @@ use crate::model::{NodeId, Timestamp};
 pub(super) const MAX_ATTEMPTS: u32 = 5;
 
 /// A worker that has run for this long clears the record of failures.
-pub(super) const WORKER_STABLE_AFTER: Duration = Duration::from_secs(60);
+pub(super) const STABLE_WORKER_RUNTIME_MIN: Duration = Duration::from_secs(60);
 
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
@@ -23,7 +23,7 @@ const FAILURE_EXPIRY: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backoff {
     /// Consecutive failures of each host, and the time of its next attempt.
-    hosts: BTreeMap<NodeId, (u32, Timestamp)>,
+    host_failures: BTreeMap<NodeId, (u32, Timestamp)>,
     retry_round: u64,
     failed_rounds: u32,
     next_round_time: Option<Timestamp>,
@@ -35,31 +35,31 @@ impl Backoff {
         self.retry_round
     }
 
-    pub fn allows(&self, now: Timestamp, host: NodeId) -> bool {
+    pub fn may_start_on_host(&self, now: Timestamp, host: NodeId) -> bool {
         self.next_round_time.is_none_or(|retry_at| retry_at <= now)
-            && self.hosts.get(&host).is_none_or(|(_, retry_at)| *retry_at <= now)
+            && self.host_failures.get(&host).is_none_or(|(_, retry_at)| *retry_at <= now)
     }
 
-    pub fn failures(&self, now: Timestamp, host: NodeId) -> u32 {
-        self.hosts
+    pub fn failure_count(&self, now: Timestamp, host: NodeId) -> u32 {
+        self.host_failures
             .get(&host)
             .filter(|(_, retry_at)| now < retry_at.after(FAILURE_EXPIRY))
-            .map_or(0, |(failures, _)| *failures)
+            .map_or(0, |(failure_count, _)| *failure_count)
     }
 
     /// Delays the next attempt on `host` without counting a failure.
-    pub fn postpone(&mut self, now: Timestamp, host: NodeId, delay: Duration) {
-        self.hosts.insert(host, (self.failures(now, host), now.after(delay)));
+    pub fn postpone_host(&mut self, now: Timestamp, host: NodeId, delay: Duration) {
+        self.host_failures.insert(host, (self.failure_count(now, host), now.after(delay)));
     }
 
     /// Delays the next attempt on `host` by at least `minimum`.
-    pub fn record_host_failure(&mut self, now: Timestamp, host: NodeId, minimum: Duration) {
-        let failures = self.failures(now, host).saturating_add(1);
-        self.hosts.insert(host, (failures, now.after(delay(failures).max(minimum))));
+    pub fn record_host_failure(&mut self, now: Timestamp, host: NodeId, min_delay: Duration) {
+        let failure_count = self.failure_count(now, host).saturating_add(1);
+        self.host_failures.insert(host, (failure_count, now.after(delay(failure_count).max(min_delay))));
     }
 
     pub fn record_host_success(&mut self, host: NodeId) {
-        self.hosts.remove(&host);
+        self.host_failures.remove(&host);
     }
 
     /// Records the failure of a worker of `wave`, given the oldest wave that still runs. Returns whether to give up.
@@ -77,8 +77,8 @@ impl Backoff {
     }
 }
 
-fn delay(failures: u32) -> Duration {
-    Duration::from_secs(2_u64.saturating_pow(failures - 1)).min(MAX_DELAY)
+fn delay(failure_count: u32) -> Duration {
+    Duration::from_secs(2_u64.saturating_pow(failure_count - 1)).min(MAX_DELAY)
 }
 
 #[cfg(test)]
@@ -94,8 +94,8 @@ mod tests {
         for seconds in [1, 2, 4, 8] {
             let retry_round = backoff.retry_round();
             assert!((0..100).all(|_| !backoff.record_command_failure(NOW, retry_round, Some(retry_round))));
-            assert!(!backoff.allows(NOW.after(Duration::from_secs(seconds - 1)), HOST));
-            assert!(backoff.allows(NOW.after(Duration::from_secs(seconds)), HOST));
+            assert!(!backoff.may_start_on_host(NOW.after(Duration::from_secs(seconds - 1)), HOST));
+            assert!(backoff.may_start_on_host(NOW.after(Duration::from_secs(seconds)), HOST));
         }
         assert!(backoff.clone().record_command_failure(NOW, backoff.retry_round(), None));
         backoff.record_command_success();
@@ -106,19 +106,19 @@ mod tests {
     fn host_failures_expire() {
         let mut backoff = Backoff::default();
         backoff.record_host_failure(NOW, HOST, Duration::ZERO);
-        assert_eq!(backoff.failures(NOW.after(MAX_DELAY), HOST), 1);
-        assert_eq!(backoff.failures(NOW.after(MAX_DELAY + FAILURE_EXPIRY), HOST), 0);
+        assert_eq!(backoff.failure_count(NOW.after(MAX_DELAY), HOST), 1);
+        assert_eq!(backoff.failure_count(NOW.after(MAX_DELAY + FAILURE_EXPIRY), HOST), 0);
     }
 
     #[test]
-    fn failing_host_does_not_delay_others() {
+    fn failing_host_does_not_delay_workers_on_other_hosts() {
         let mut backoff = Backoff::default();
         for _ in 0..100 {
             backoff.record_host_failure(NOW, HOST, Duration::ZERO);
             assert!(!backoff.record_command_failure(NOW, backoff.retry_round(), Some(0)));
         }
         let soon = NOW.after(Duration::from_secs(1));
-        assert!(backoff.allows(soon, NodeId::from_u64(2)) && !backoff.allows(soon, HOST));
-        assert!(backoff.allows(NOW.after(MAX_DELAY), HOST));
+        assert!(backoff.may_start_on_host(soon, NodeId::from_u64(2)) && !backoff.may_start_on_host(soon, HOST));
+        assert!(backoff.may_start_on_host(NOW.after(MAX_DELAY), HOST));
     }
 }

@@ -6,15 +6,15 @@ use serde::Serialize;
 
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
-use crate::launch::job::frames::WithdrawalReason;
+use crate::launch::job::frames::WorkerStopReason;
 use crate::model::HostView;
 use crate::os::clock;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum WorkerChange {
     Joined,
-    Leaving(WithdrawalReason),
-    Left(WithdrawalReason),
+    Leaving(WorkerStopReason),
+    Left(WorkerStopReason),
     Lost(LossReason),
 }
 
@@ -59,7 +59,7 @@ impl WorkerChange {
         let host = &host.name;
         console.info(match self {
             Self::Joined => format!("started a worker on {host}"),
-            Self::Leaving(WithdrawalReason::Shutdown) | Self::Left(_) => return,
+            Self::Leaving(WorkerStopReason::Shutdown) | Self::Left(_) => return,
             Self::Leaving(reason) => format!("withdrawing the worker on {host}: {}", reason.explanation()),
             Self::Lost(LossReason::Down) => format!("lost the worker on {host}: the host is down"),
             Self::Lost(LossReason::Timeout) => format!("lost the worker on {host}: the connection timed out"),

@@ -28,12 +28,12 @@ use search::{SearchResult, WorkerDemand};
 
 /// What to keep running.
 pub(crate) struct PoolConfig {
-    pub count: usize,
+    pub worker_count: usize,
     pub plan: JobPlan,
-    pub retire: Option<OsString>,
-    pub json: bool,
+    pub retire_command: Option<OsString>,
+    pub prints_json: bool,
     /// Whether to read commands from standard input.
-    pub control: bool,
+    pub reads_stdin_commands: bool,
 }
 
 /// Workers are identified by their serial number.
@@ -63,25 +63,25 @@ pub(crate) fn run(
         Signal::SIGINT => signal_sender.send(Event::Shutdown(128 + signal as i32)).is_ok(),
         _ => signal_sender.send(Event::Shutdown(0)).is_ok(),
     });
-    if config.control {
+    if config.reads_stdin_commands {
         let sender = sender.clone();
         thread::spawn(move || read_commands(&sender, console));
     }
     let mut pool = Pool::new(config, launcher.query.clone(), sender.clone(), console);
     let demand = Arc::new(Mutex::new(WorkerDemand::default()));
     let shared_demand = Arc::clone(&demand);
-    thread::spawn(move || search::serve(launcher, reserver, &shared_demand, &requests, &sender));
+    thread::spawn(move || search::serve_host_searches(launcher, reserver, &shared_demand, &requests, &sender));
     let mut is_searching = false;
     loop {
-        let current = pool.demand();
-        let needs_host = current.active < current.target;
-        *demand.lock().expect("a panic ends the process") = current;
+        let current_demand = pool.worker_demand();
+        let needs_host = current_demand.active_workers < current_demand.wanted_workers;
+        *demand.lock().expect("a panic ends the process") = current_demand;
         if needs_host && !is_searching {
             is_searching = search_requests.send(()).is_ok();
         }
         let event = events.recv().expect("the pool has a sender");
         is_searching &= !matches!(event, Event::SearchDone(_));
-        if let Some(status) = pool.handle(event) {
+        if let Some(status) = pool.handle_event(event) {
             return status;
         }
     }
@@ -91,13 +91,13 @@ fn read_commands(events: &Sender<Event>, console: &Console) {
     for line in io::stdin().lock().split(b'\n') {
         let Ok(line) = line.inspect_err(|error| console.warn(format_args!("--control: {error}"))) else { break };
         let line = String::from_utf8_lossy(&line);
-        let count = match line.split_whitespace().collect::<Vec<_>>()[..] {
+        let worker_count = match line.split_whitespace().collect::<Vec<_>>()[..] {
             [] => continue,
-            ["scale", count] => count.parse().ok(),
+            ["scale", worker_count] => worker_count.parse().ok(),
             _ => None,
         };
-        match count {
-            Some(count) => drop(events.send(Event::Scale(count))),
+        match worker_count {
+            Some(worker_count) => drop(events.send(Event::Scale(worker_count))),
             None => console.warn(format_args!("--control: ignored '{line:.80}'; expected 'scale N'")),
         }
     }

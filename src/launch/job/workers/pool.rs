@@ -7,7 +7,7 @@ use std::{io, thread};
 use crossbeam::channel::Sender;
 use nix::sys::signal::Signal;
 
-use super::backoff::{Backoff, MAX_ATTEMPTS, WORKER_STABLE_AFTER};
+use super::backoff::{Backoff, MAX_ATTEMPTS, STABLE_WORKER_RUNTIME_MIN};
 use super::events::{LossReason, WorkerChange};
 use super::search::{SearchResult, WorkerDemand};
 use super::{Event, PoolConfig};
@@ -18,10 +18,10 @@ use crate::client::Client;
 use crate::launch::job::caller::labelled::LabelledOutput;
 use crate::launch::job::caller::liveness::{HostMonitor, Liveness};
 use crate::launch::job::caller::remote::{JobHandle, JobNotice, JobOutcome};
-use crate::launch::job::caller::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailures};
+use crate::launch::job::caller::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailureTracker};
 use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
 use crate::launch::job::find_daemon::DaemonLocator;
-use crate::launch::job::frames::{JobEnd, Role, WithdrawalReason};
+use crate::launch::job::frames::{JobEnd, JobRole, WorkerStopReason};
 use crate::launch::launcher::Connection;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
@@ -29,7 +29,7 @@ use crate::model::{HostView, NodeId, Timestamp};
 use crate::os::clock;
 
 /// A host that withdrew its worker is left alone for this long, while gossip catches up.
-const GOSSIP_LAG: Duration = Duration::from_secs(10);
+const HOST_DELAY_AFTER_WITHDRAWAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 struct Worker {
@@ -39,12 +39,12 @@ struct Worker {
     retry_round: u64,
     /// When its command started.
     joined_at: Option<Timestamp>,
-    withdrawal_reason: Option<WithdrawalReason>,
+    withdrawal_reason: Option<WorkerStopReason>,
 }
 
 impl Worker {
     fn is_stable(&self) -> bool {
-        self.joined_at.is_some_and(|joined_at| clock::now().since(joined_at) >= WORKER_STABLE_AFTER)
+        self.joined_at.is_some_and(|joined_at| clock::now().since(joined_at) >= STABLE_WORKER_RUNTIME_MIN)
     }
 }
 
@@ -55,13 +55,13 @@ pub(super) struct Pool<'a> {
     console: &'a Console,
     /// By serial number, and so oldest first.
     workers: BTreeMap<u64, Worker>,
-    serial: u64,
+    worker_number: u64,
     backoff: Backoff,
     /// The hosts on which the command has started at some time.
     hosts_started_on: BTreeSet<NodeId>,
     /// The hosts that have refused the login, with the errors.
     login_refusals: BTreeMap<NodeId, Failure>,
-    start_failures: StartFailures,
+    start_failures: StartFailureTracker,
     monitor: HostMonitor,
     /// Set once the pool is shutting down.
     result: Option<JobStatus>,
@@ -77,40 +77,40 @@ impl<'a> Pool<'a> {
             events,
             console,
             workers,
-            serial: 0,
+            worker_number: 0,
             backoff,
             hosts_started_on: BTreeSet::new(),
             login_refusals: BTreeMap::new(),
-            start_failures: StartFailures::default(),
+            start_failures: StartFailureTracker::default(),
             result: None,
         }
     }
 
-    pub fn demand(&self) -> WorkerDemand {
+    pub fn worker_demand(&self) -> WorkerDemand {
         let occupied = self.workers.values().map(|worker| worker.host.id).collect();
         // After too many refusals, only the logins that are under way may finish.
         let has_given_up = self.hosts_started_on.is_empty() && self.login_refusals.len() >= MAX_FAILED_LOGINS;
         WorkerDemand {
-            target: if has_given_up { 0 } else { self.config.count },
-            active: self.active().len(),
+            wanted_workers: if has_given_up { 0 } else { self.config.worker_count },
+            active_workers: self.active_workers().len(),
             occupied_hosts: occupied,
             backoff: self.backoff.clone(),
             login_refusals: self.login_refusals.clone(),
-            has_started: !self.hosts_started_on.is_empty(),
+            has_any_worker_started: !self.hosts_started_on.is_empty(),
         }
     }
 
     /// Returns the result once the pool has shut down.
-    pub fn handle(&mut self, event: Event) -> Option<JobStatus> {
+    pub fn handle_event(&mut self, event: Event) -> Option<JobStatus> {
         match event {
             Event::SearchDone(SearchResult::Host(found)) => {
                 let (connection, mut reserver) = *found;
-                if self.active().len() >= self.config.count
-                    || !self.backoff.allows(clock::now(), connection.host.id)
+                if self.active_workers().len() >= self.config.worker_count
+                    || !self.backoff.may_start_on_host(clock::now(), connection.host.id)
                     || self.login_refusals.contains_key(&connection.host.id)
                 {
                     release_reservation(&self.query, &mut reserver);
-                } else if let Err(error) = self.start(connection, reserver) {
+                } else if let Err(error) = self.start_worker(connection, reserver) {
                     self.shut_down(io_failure("start ssh")(error).into());
                 }
             }
@@ -120,9 +120,9 @@ impl<'a> Pool<'a> {
                 self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
             }
             Event::SearchDone(SearchResult::Failed(failure)) => self.shut_down(failure.into()),
-            Event::Notice(serial, notice) => self.handle_notice(serial, &notice),
-            Event::Finished(serial, outcome, errors) => self.handle_worker_end(serial, outcome, &errors),
-            Event::Scale(count) if self.result.is_none() => self.scale(count),
+            Event::Notice(worker_number, notice) => self.handle_notice(worker_number, &notice),
+            Event::Finished(worker_number, outcome, errors) => self.handle_worker_end(worker_number, outcome, &errors),
+            Event::Scale(count) if self.result.is_none() => self.set_worker_count(count),
             Event::Shutdown(code) => self.shut_down(code.into()),
             Event::SearchDone(SearchResult::NotNeeded) | Event::Scale(_) => {}
         }
@@ -134,28 +134,30 @@ impl<'a> Pool<'a> {
     }
 
     /// The workers that are not leaving.
-    fn active(&self) -> Vec<u64> {
+    fn active_workers(&self) -> Vec<u64> {
         self.workers
             .iter()
             .filter(|(_, worker)| worker.withdrawal_reason.is_none())
-            .map(|(serial, _)| *serial)
+            .map(|(worker_number, _)| *worker_number)
             .collect()
     }
 
-    fn start(&mut self, connection: Connection, mut reserver: ReservationRequester) -> io::Result<()> {
-        self.serial += 1;
-        let (serial, query, events) = (self.serial, self.query.clone(), self.events.clone());
-        let (id, host) = (format!("{}-{serial}", connection.host.name), connection.host.clone());
-        let role =
-            Role::Worker { daemon: DaemonLocator::new(host.id, &query.daemon), retire: self.config.retire.clone() };
-        let mut placed = self.config.plan.place(connection, role);
-        placed.spec.variables.extend([
+    fn start_worker(&mut self, connection: Connection, mut reserver: ReservationRequester) -> io::Result<()> {
+        self.worker_number += 1;
+        let (worker_number, query, events) = (self.worker_number, self.query.clone(), self.events.clone());
+        let (id, host) = (format!("{}-{worker_number}", connection.host.name), connection.host.clone());
+        let role = JobRole::Worker {
+            daemon: DaemonLocator::new(host.id, &query.daemon),
+            retire: self.config.retire_command.clone(),
+        };
+        let mut placed_job = self.config.plan.assign_to_host(connection, role);
+        placed_job.spec.variables.extend([
             ("PEERMON_WORKER".into(), id.as_str().into()),
             ("PEERMON_WORKER_HOST".into(), host.name.as_str().into()),
             ("PEERMON_WORKER_ADDRESS".into(), host.address.to_string().into()),
         ]);
-        let output = LabelledOutput::new(&host.name, self.config.json);
-        let job = placed.start(output.streams(false))?;
+        let output = LabelledOutput::new(&host.name, self.config.prints_json);
+        let job = placed_job.start(output.streams(false))?;
         let worker = Worker {
             id,
             host,
@@ -164,28 +166,30 @@ impl<'a> Pool<'a> {
             joined_at: None,
             withdrawal_reason: None,
         };
-        self.workers.insert(serial, worker);
+        self.workers.insert(worker_number, worker);
         thread::spawn(move || {
-            let outcome = job.wait(|notice| drop(events.send(Event::Notice(serial, notice))));
+            let outcome = job.wait(|notice| drop(events.send(Event::Notice(worker_number, notice))));
             let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
             release_reservation(&query, &mut reserver);
-            let _ = events.send(Event::Finished(serial, outcome, output.last_stderr_lines()));
+            let _ = events.send(Event::Finished(worker_number, outcome, output.last_stderr_lines()));
         });
         Ok(())
     }
 
-    fn handle_notice(&mut self, serial: u64, notice: &JobNotice) {
-        let Some(worker) = self.workers.get_mut(&serial) else { return };
+    fn handle_notice(&mut self, worker_number: u64, notice: &JobNotice) {
+        let Some(worker) = self.workers.get_mut(&worker_number) else { return };
         match notice {
             JobNotice::Started if worker.withdrawal_reason.is_none() => {
                 worker.joined_at = Some(clock::now());
                 self.hosts_started_on.insert(worker.host.id);
                 let worker = worker.clone();
-                self.announce(&worker, WorkerChange::Joined);
+                self.print_worker_change(&worker, WorkerChange::Joined);
             }
-            JobNotice::Leaving(reason) => self.mark_leaving(serial, *reason),
+            JobNotice::Leaving(reason) => self.mark_leaving(worker_number, *reason),
             JobNotice::Overdue => {
-                if self.monitor.check(worker.host.id, worker.joined_at.unwrap_or_else(clock::now)) != Liveness::Up {
+                if self.monitor.host_liveness(worker.host.id, worker.joined_at.unwrap_or_else(clock::now))
+                    != Liveness::Up
+                {
                     worker.job.report_host_down();
                 }
             }
@@ -193,11 +197,11 @@ impl<'a> Pool<'a> {
         }
     }
 
-    fn handle_worker_end(&mut self, serial: u64, outcome: JobOutcome, errors: &[String]) {
+    fn handle_worker_end(&mut self, worker_number: u64, outcome: JobOutcome, errors: &[String]) {
         if self.workers.values().any(Worker::is_stable) {
             self.backoff.record_command_success();
         }
-        let Some(worker) = self.workers.remove(&serial) else { return };
+        let Some(worker) = self.workers.remove(&worker_number) else { return };
         let (now, host) = (clock::now(), worker.host.id);
         if worker.is_stable() {
             self.backoff.record_host_success(host);
@@ -205,7 +209,7 @@ impl<'a> Pool<'a> {
         match (outcome, worker.withdrawal_reason) {
             (outcome @ JobOutcome::StreamFailed(_), _) => {
                 self.shut_down(JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec));
-                self.announce(&worker, WorkerChange::Left(WithdrawalReason::Shutdown));
+                self.print_worker_change(&worker, WorkerChange::Left(WorkerStopReason::Shutdown));
             }
             (JobOutcome::HostDown, _) => self.handle_lost_worker(&worker, LossReason::Down),
             (JobOutcome::TimedOut, _) if worker.joined_at.is_some() => {
@@ -215,10 +219,10 @@ impl<'a> Pool<'a> {
                 self.handle_lost_worker(&worker, LossReason::Disconnected)
             }
             (JobOutcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
-                if matches!(reason, WithdrawalReason::Console | WithdrawalReason::Drained) {
-                    self.backoff.postpone(now, host, GOSSIP_LAG);
+                if matches!(reason, WorkerStopReason::Console | WorkerStopReason::Drained) {
+                    self.backoff.postpone_host(now, host, HOST_DELAY_AFTER_WITHDRAWAL);
                 }
-                self.announce(&worker, WorkerChange::Left(reason));
+                self.print_worker_change(&worker, WorkerChange::Left(reason));
             }
             (outcome, None) => {
                 // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
@@ -230,11 +234,11 @@ impl<'a> Pool<'a> {
                     }
                     _ => true,
                 };
-                let start_failure = self.start_failures.classify(host, &outcome);
+                let start_failure = self.start_failures.record_and_classify_outcome(host, &outcome);
                 let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec);
                 match &status.failure {
                     Some(failure) => self.console.warn(&failure.message),
-                    None => self.announce(&worker, WorkerChange::Lost(LossReason::Exited(status.code))),
+                    None => self.print_worker_change(&worker, WorkerChange::Lost(LossReason::Exited(status.code))),
                 }
                 self.backoff.record_host_failure(now, host, Duration::ZERO);
                 match start_failure {
@@ -243,7 +247,7 @@ impl<'a> Pool<'a> {
                         self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
                     }
                     _ if !is_host_fault || self.hosts_started_on.is_empty() => {
-                        self.count_failure(worker.retry_round, status, errors)
+                        self.record_command_failure_or_stop(worker.retry_round, status, errors)
                     }
                     _ => {}
                 }
@@ -258,10 +262,15 @@ impl<'a> Pool<'a> {
             worker.host.id,
             self.config.plan.spec.lost_after + self.config.plan.spec.grace,
         );
-        self.announce(worker, WorkerChange::Lost(loss));
+        self.print_worker_change(worker, WorkerChange::Lost(loss));
     }
 
-    fn count_failure(&mut self, retry_round: u64, JobStatus { code, failure }: JobStatus, errors: &[String]) {
+    fn record_command_failure_or_stop(
+        &mut self,
+        retry_round: u64,
+        JobStatus { code, failure }: JobStatus,
+        errors: &[String],
+    ) {
         let oldest_round = self.workers.values().map(|worker| worker.retry_round).min();
         if !self.backoff.record_command_failure(clock::now(), retry_round, oldest_round) {
             return;
@@ -280,18 +289,18 @@ impl<'a> Pool<'a> {
         self.shut_down(JobStatus { code: code.max(1), failure: Some(failure) });
     }
 
-    fn scale(&mut self, count: usize) {
-        self.config.count = count;
-        let mut active = self.active();
-        active.sort_by_key(|serial| self.workers[serial].joined_at.is_none());
-        for serial in active.into_iter().skip(count) {
-            let worker = &self.workers[&serial];
+    fn set_worker_count(&mut self, count: usize) {
+        self.config.worker_count = count;
+        let mut active_workers = self.active_workers();
+        active_workers.sort_by_key(|worker_number| self.workers[worker_number].joined_at.is_none());
+        for worker_number in active_workers.into_iter().skip(count) {
+            let worker = &self.workers[&worker_number];
             if worker.joined_at.is_some() {
-                worker.job.retire();
+                worker.job.request_worker_shutdown();
             } else {
                 worker.job.stop(Signal::SIGTERM);
             }
-            self.mark_leaving(serial, WithdrawalReason::Scaled);
+            self.mark_leaving(worker_number, WorkerStopReason::Scaled);
         }
     }
 
@@ -299,30 +308,30 @@ impl<'a> Pool<'a> {
         if self.result.is_some() {
             return;
         }
-        (self.result, self.config.count) = (Some(status), 0);
+        (self.result, self.config.worker_count) = (Some(status), 0);
         // Stop all of them first, because printing can block.
         for worker in self.workers.values() {
             worker.job.stop(Signal::SIGTERM);
         }
-        for serial in self.active() {
-            self.mark_leaving(serial, WithdrawalReason::Shutdown);
+        for worker_number in self.active_workers() {
+            self.mark_leaving(worker_number, WorkerStopReason::Shutdown);
         }
     }
 
-    fn mark_leaving(&mut self, serial: u64, reason: WithdrawalReason) {
-        if let Some(worker) = self.workers.get_mut(&serial).filter(|worker| worker.withdrawal_reason.is_none()) {
+    fn mark_leaving(&mut self, worker_number: u64, reason: WorkerStopReason) {
+        if let Some(worker) = self.workers.get_mut(&worker_number).filter(|worker| worker.withdrawal_reason.is_none()) {
             worker.withdrawal_reason = Some(reason);
             let worker = worker.clone();
-            self.announce(&worker, WorkerChange::Leaving(reason));
+            self.print_worker_change(&worker, WorkerChange::Leaving(reason));
         }
     }
 
     /// Prints nothing about a worker that never joined.
-    fn announce(&mut self, worker: &Worker, change: WorkerChange) {
+    fn print_worker_change(&mut self, worker: &Worker, change: WorkerChange) {
         if worker.joined_at.is_none() {
             return;
         }
-        if !self.config.json {
+        if !self.config.prints_json {
             change.print_text(&worker.host, self.console);
         } else if let Err(failure) = change.print_json(&worker.id, &worker.host, self.console) {
             self.shut_down(failure.into());
@@ -330,13 +339,13 @@ impl<'a> Pool<'a> {
     }
 }
 
-fn connect(query: &HostQuery) -> Option<Client> {
+fn connect_to_daemon(query: &HostQuery) -> Option<Client> {
     Client::connect(&query.daemon, &query.settings.environment).ok()
 }
 
 /// Has no effect on a grant that a holder took over. If the daemon is down, the grant expires instead.
 fn release_reservation(query: &HostQuery, reserver: &mut ReservationRequester) {
-    if let Some(mut client) = connect(query) {
-        reserver.cancel(&mut client, |_| true);
+    if let Some(mut client) = connect_to_daemon(query) {
+        reserver.cancel_claims(&mut client, |_| true);
     }
 }

@@ -18,16 +18,16 @@ use crate::scheduler::placement::{ExclusionReason, Ranking};
 /// The pool's needs. They can change during a search.
 #[derive(Default)]
 pub(super) struct WorkerDemand {
-    pub target: usize,
+    pub wanted_workers: usize,
     /// Workers that are starting or running.
-    pub active: usize,
+    pub active_workers: usize,
     /// Includes the hosts of workers that are leaving.
     pub occupied_hosts: BTreeSet<NodeId>,
     pub backoff: Backoff,
     /// The hosts that have refused the login, with the errors. They are not tried again.
     pub login_refusals: BTreeMap<NodeId, Failure>,
     /// Whether the command has started on any host.
-    pub has_started: bool,
+    pub has_any_worker_started: bool,
 }
 
 pub(super) enum SearchResult {
@@ -37,7 +37,7 @@ pub(super) enum SearchResult {
 }
 
 /// Answers each request with one [`Event::SearchDone`].
-pub(super) fn serve(
+pub(super) fn serve_host_searches(
     mut launcher: Launcher<'_>,
     mut reserver: ReservationRequester,
     demand: &Mutex<WorkerDemand>,
@@ -45,7 +45,7 @@ pub(super) fn serve(
     events: &Sender<Event>,
 ) {
     for () in requests {
-        let result = launcher.connect_among(&mut reserver, |ranking| {
+        let result = launcher.connect_with_ranking_filter(&mut reserver, |ranking| {
             demand.lock().expect("a panic ends the process").filter_ranking(ranking)
         });
         let next_reserver = reserver.next_requester();
@@ -66,8 +66,11 @@ pub(super) fn serve(
 impl WorkerDemand {
     /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search.
     fn filter_ranking(&self, ranking: &mut Ranking<'_>) -> Result<(), Failure> {
-        let (Self { target, active, occupied_hosts, backoff, login_refusals, has_started }, now) = (self, clock::now());
-        if active >= target {
+        let (
+            Self { wanted_workers, active_workers, occupied_hosts, backoff, login_refusals, has_any_worker_started },
+            now,
+        ) = (self, clock::now());
+        if active_workers >= wanted_workers {
             return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
         }
         ranking.exclude(&ExclusionReason::ConsoleInUse, |host| {
@@ -79,17 +82,18 @@ impl WorkerDemand {
         }
         let refusal = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
         ranking.eligible.retain(|ranked| !login_refusals.contains_key(&ranked.host.id));
-        if let Some(failure) = refusal.filter(|_| ranking.eligible.is_empty() && !has_started) {
+        if let Some(failure) = refusal.filter(|_| ranking.eligible.is_empty() && !has_any_worker_started) {
             return Err(failure.clone());
         }
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
-        let obstacle = if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
-        ranking.eligible.retain(|ranked| backoff.allows(now, ranked.host.id));
-        ranking.eligible.sort_by_key(|ranked| backoff.failures(now, ranked.host.id));
+        let wait_reason =
+            if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
+        ranking.eligible.retain(|ranked| backoff.may_start_on_host(now, ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| backoff.failure_count(now, ranked.host.id));
         if ranking.eligible.is_empty() {
             return Err(Failure::new(
                 Exit::NoEligibleHost,
-                format_args!("{active} of {target} workers; {obstacle}"),
+                format_args!("{active_workers} of {wanted_workers} workers; {wait_reason}"),
                 "",
             ));
         }

@@ -13,7 +13,7 @@ use crate::model::HostName;
 const DROP_IN_EXTENSION: &str = "conf";
 
 /// The subdirectory for picks that ssh has read.
-pub(super) const USED_CHOICES_DIR: &str = "read";
+pub(super) const USED_HOST_CHOICES_DIR: &str = "read";
 
 /// The user's `~/.ssh`.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ impl SshDirectory {
 
     /// Used picks move here, so that other ssh processes need not evaluate them.
     pub fn used_choices_dir(&self) -> PathBuf {
-        self.host_choices_dir().join(USED_CHOICES_DIR)
+        self.host_choices_dir().join(USED_HOST_CHOICES_DIR)
     }
 
     /// The drop-in file of an alias.
@@ -69,13 +69,13 @@ impl SshDirectory {
         Ok(format!("Include \"{}/*.{DROP_IN_EXTENSION}\"", ssh_safe_path(&self.peermon_dir())?))
     }
 
-    pub fn drop_ins(&self) -> Vec<PathBuf> {
+    pub fn drop_in_paths(&self) -> Vec<PathBuf> {
         files_in(&self.peermon_dir())
             .filter(|path| path.extension().is_some_and(|extension| extension == DROP_IN_EXTENSION))
             .collect()
     }
 
-    pub fn all_choice_files(&self) -> Vec<PathBuf> {
+    pub fn all_host_choice_files(&self) -> Vec<PathBuf> {
         files_in(&self.host_choices_dir())
             .chain(files_in(&self.used_choices_dir()))
             .filter(|path| !path.is_dir())
@@ -84,15 +84,15 @@ impl SshDirectory {
 
     /// Creates missing directories with mode 0700.
     pub fn create(&self) -> Result<(), Failure> {
-        self.create_each(&[&self.0, &self.peermon_dir(), &self.host_choices_dir()])
+        self.create_private_dirs(&[&self.0, &self.peermon_dir(), &self.host_choices_dir()])
     }
 
     /// Also creates the directory for used picks.
-    pub fn create_choice_dirs(&self) -> Result<(), Failure> {
-        self.create_each(&[&self.0, &self.peermon_dir(), &self.host_choices_dir(), &self.used_choices_dir()])
+    pub fn create_host_choice_dirs(&self) -> Result<(), Failure> {
+        self.create_private_dirs(&[&self.0, &self.peermon_dir(), &self.host_choices_dir(), &self.used_choices_dir()])
     }
 
-    fn create_each(&self, dirs: &[&PathBuf]) -> Result<(), Failure> {
+    fn create_private_dirs(&self, dirs: &[&PathBuf]) -> Result<(), Failure> {
         for directory in dirs {
             match DirBuilder::new().mode(0o700).create(directory) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {

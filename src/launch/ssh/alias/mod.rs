@@ -39,20 +39,20 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
         replace_private_file(&drop_in, text.as_bytes()).map_err(|error| write_failure(&drop_in, &error))?;
     }
     // ssh refuses every connection if an included file is group-writable, as earlier releases left it under umask 002.
-    for path in directory.drop_ins() {
+    for path in directory.drop_in_paths() {
         fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(|error| write_failure(&path, &error))?;
     }
     let config = directory.config_path();
-    let old = read_or_empty(&config)?;
+    let old_config = read_or_empty(&config)?;
     let line = directory.include_line()?;
-    if lines(&old).any(|existing| existing == line.as_bytes()) {
+    if lines(&old_config).any(|existing| existing == line.as_bytes()) {
         return Ok(Exit::Success);
     }
-    if !old.is_empty() {
+    if !old_config.is_empty() {
         let backup = directory.backup_path();
-        replace_private_file(&backup, &old).map_err(|error| write_failure(&backup, &error))?;
+        replace_private_file(&backup, &old_config).map_err(|error| write_failure(&backup, &error))?;
     }
-    let new = [line.as_bytes(), b"\n", &old].concat();
+    let new = [line.as_bytes(), b"\n", &old_config].concat();
     replace_private_file(&config, &new).map_err(|error| write_failure(&config, &error))?;
     Ok(Exit::Success)
 }
@@ -73,7 +73,7 @@ pub(super) fn check_options(choose: &ChooseArgs, client: &ClientArgs, console: &
     }
 }
 
-pub(super) fn executable() -> Result<PathBuf, Failure> {
+pub(super) fn executable_path() -> Result<PathBuf, Failure> {
     env::current_exe().map_err(|error| {
         let message = format!("cannot locate the peermon executable ({error})");
         Failure::new(Exit::Failed, message, "check that /proc is mounted")
@@ -82,19 +82,19 @@ pub(super) fn executable() -> Result<PathBuf, Failure> {
 
 /// ssh tests `originalhost` first, so other destinations cost nothing. `exec` makes ssh the command's direct parent.
 fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String, Failure> {
-    let peermon = executable()?;
+    let peermon = executable_path()?;
     let (peermon, ssh_dir) = (ssh_safe_path(&peermon)?, ssh_safe_path(directory.path())?);
     let mut command = vec![format!("'{peermon}' ssh-config pick --folder '{ssh_dir}'")];
     // The options after `peermon ssh-config install`.
     for arg in env::args_os().skip(3) {
         command.push(format!("'{}'", ssh_safe_path(Path::new(&arg))?));
     }
-    let (name, picks) = (&args.name, directory.host_choices_dir());
-    let picks = ssh_safe_path(&picks)?;
+    let (name, host_choices_path) = (&args.name, directory.host_choices_dir());
+    let host_choices_path = ssh_safe_path(&host_choices_path)?;
     Ok(format!(
         "# Written by peermon ssh-config install. Undo with peermon ssh-config remove.\n\
          # The command writes the address and host key alias of the best host to the included file.\n\
-         Match originalhost {name} exec \"exec {}\"\n    Include \"{picks}/{name}:*\"\n",
+         Match originalhost {name} exec \"exec {}\"\n    Include \"{host_choices_path}/{name}:*\"\n",
         command.join(" ")
     ))
 }
@@ -106,7 +106,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(write_failure(path, &error)),
         Ok(()) | Err(_) => Ok(()),
     };
-    let drop_ins = directory.drop_ins();
+    let drop_ins = directory.drop_in_paths();
     let remaining =
         drop_ins.iter().filter(|path| name.is_some_and(|name| **path != directory.drop_in_path(name))).count();
     if let Some(name) = name.filter(|_| remaining == drop_ins.len()) {
@@ -126,7 +126,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
         remove_if_exists(path)?;
     }
     if remaining == 0 {
-        for pick in directory.all_choice_files() {
+        for pick in directory.all_host_choice_files() {
             remove_if_exists(&pick)?;
         }
         directory.remove_empty_dirs();
@@ -137,16 +137,18 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
 /// Removes the Include line.
 fn remove_include(directory: &SshDirectory) -> Result<(), Failure> {
     let config = directory.config_path();
-    let old = read_or_empty(&config)?;
+    let old_config = read_or_empty(&config)?;
     let line = directory.include_line()?;
-    let Some(include_index) = lines(&old).position(|existing| existing == line.as_bytes()) else { return Ok(()) };
-    let new = old.split_inclusive(|byte| *byte == b'\n').enumerate();
+    let Some(include_index) = lines(&old_config).position(|existing| existing == line.as_bytes()) else {
+        return Ok(());
+    };
+    let new = old_config.split_inclusive(|byte| *byte == b'\n').enumerate();
     let new: Vec<u8> =
         new.filter(|(index, _)| *index != include_index).flat_map(|(_, text)| text.iter().copied()).collect();
     let backup = directory.backup_path();
     let matches_backup = fs::read(&backup).is_ok_and(|original| original == new);
-    let was_created = new.is_empty() && !backup.exists() && !config.is_symlink();
-    let result = if was_created { fs::remove_file(&config) } else { atomic_file::replace(&config, &new) };
+    let was_created_by_peermon = new.is_empty() && !backup.exists() && !config.is_symlink();
+    let result = if was_created_by_peermon { fs::remove_file(&config) } else { atomic_file::replace(&config, &new) };
     result.map_err(|error| write_failure(&config, &error))?;
     if matches_backup {
         // The backup is kept if the user has edited the file since.
@@ -167,7 +169,7 @@ fn read_or_empty(path: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// Like [`new_file::replace`], but a new file gets mode 0600.
+/// Like [`atomic_file::replace`], but a new file gets mode 0600.
 fn replace_private_file(path: &Path, text: &[u8]) -> io::Result<()> {
     match fs::exists(path) {
         Ok(true) => {}

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::directory::{SshDirectory, USED_CHOICES_DIR, ssh_safe_path};
+use super::directory::{SshDirectory, USED_HOST_CHOICES_DIR, ssh_safe_path};
 use super::options::AliasOptions;
 use super::write_failure;
 use crate::cli::console::Console;
@@ -17,14 +17,14 @@ use crate::cli::host_query::HostQuery;
 use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::{ProbeResults, is_probing_enabled, report_retry};
 use crate::launch::ssh::effective::EffectiveConfig;
-use crate::launch::ssh::handover::SocketHandover;
+use crate::launch::ssh::handover::SshSocketPasser;
 use crate::launch::ssh::route::address_of;
 use crate::launch::ssh::sticky::{HostChooser, lease};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
 use crate::os::net::probe::{self, ProbeTarget};
 use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
-use crate::os::process::parent::Parent;
+use crate::os::process::parent::ParentProcess;
 use crate::scheduler::placement::Policy;
 
 /// Set while we run `ssh -G`, to stop the recursion.
@@ -52,21 +52,22 @@ pub(crate) fn run(args: &AliasOptions, directory: &Path, console: &Console) -> R
 }
 
 fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Result<Exit, Failure> {
-    let (parent, realm) = Parent::current().and_then(|parent| Ok((parent, pid_namespace_id()?))).map_err(|error| {
-        let message = format!("cannot identify the calling ssh ({error})");
-        Failure::new(Exit::Failed, message, "use 'smarterSSH --print' to see the chosen host")
-    })?;
+    let (parent, pid_namespace) =
+        ParentProcess::current().and_then(|parent| Ok((parent, pid_namespace_id()?))).map_err(|error| {
+            let message = format!("cannot identify the calling ssh ({error})");
+            Failure::new(Exit::Failed, message, "use 'smarterSSH --print' to see the chosen host")
+        })?;
     let Some(ssh) = parent_ssh_path(&parent) else {
         // Other programs that read ssh_config get no pick.
         return Ok(Exit::Failed);
     };
-    let name = format!("{}:{realm}:{}", args.name, parent.identity);
+    let name = format!("{}:{pid_namespace}:{}", args.name, parent.identity);
     let path = directory.host_choices_dir().join(&name);
     // ssh reads its configuration twice with CanonicalizeHostname.
     if path.exists() || fs::rename(directory.used_choices_dir().join(&name), &path).is_ok() {
         return Ok(Exit::Success);
     }
-    remove_orphaned_choice_files(directory, &realm);
+    remove_orphaned_choice_files(directory, &pid_namespace);
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let mut chooser = if args.sticky {
         HostChooser::sticky(&query, &args.choose, console)
@@ -74,25 +75,32 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
         HostChooser::stateless(&query, console)
     };
     chooser.adds_pending_load = !args.no_pending;
-    let will_connect = !does_not_connect(&parent.arguments);
+    let will_connect = !opens_no_connection(&parent.arguments);
     let destination = chooser.choose(args.num, |candidates| {
         if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
             return probe_candidates(&ssh, &parent, candidates, args.sticky, console);
         }
         let host = candidates[0].clone();
-        let has_master = will_connect && effective_config(&ssh, &parent, Some(&host)).has_control_master;
-        Ok(Destination { address: host.address, host, handover_options: Vec::new(), has_master, socket_inode: None })
+        let uses_control_master = will_connect && effective_config(&ssh, &parent, Some(&host)).has_control_master;
+        Ok(Destination {
+            address: host.address,
+            host,
+            socket_passing_options: Vec::new(),
+            uses_control_master,
+            socket_inode: None,
+        })
     })?;
-    directory.create_choice_dirs()?;
-    let text = choice_file_text(args, &destination, parent.identity, &path)?;
+    directory.create_host_choice_dirs()?;
+    let text = host_choice_file_text(args, &destination, parent.identity, &path)?;
     atomic_file::write_unsynced(&path, &text).map_err(|error| write_failure(&path, &error))?;
-    remove_expired_choice_files(directory, &realm, &path);
+    remove_expired_choice_files(directory, &pid_namespace, &path);
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
-    let is_ignored = destination.has_master && effective_config(&ssh, &parent, None).has_control_master;
+    let will_ssh_ignore_choice =
+        destination.uses_control_master && effective_config(&ssh, &parent, None).has_control_master;
     if will_connect
-        && !is_ignored
-        && let Some(lease) = chooser.commit(&destination.host)
-        && let Err(error) = lease.hold_for_ssh(parent.identity, destination.socket_inode)
+        && !will_ssh_ignore_choice
+        && let Some(lease) = chooser.record_chosen_host(&destination.host)
+        && let Err(error) = lease.hold_in_background(parent.identity, destination.socket_inode)
     {
         console.warn(format_args!("cannot track this connection ({error}); later ones may reach another host"));
     }
@@ -104,9 +112,9 @@ struct Destination {
     host: HostView,
     address: IpAddr,
     /// The ssh options that hand over the probed connection.
-    handover_options: Vec<(&'static str, String)>,
+    socket_passing_options: Vec<(&'static str, String)>,
     /// Whether ssh will use a running ControlMaster.
-    has_master: bool,
+    uses_control_master: bool,
     /// Identifies the probed connection.
     socket_inode: Option<u64>,
 }
@@ -114,19 +122,19 @@ struct Destination {
 /// Returns the best host whose sshd answers, or simply the best if probing is not possible.
 fn probe_candidates(
     ssh: &Path,
-    parent: &Parent,
+    parent: &ParentProcess,
     candidates: &[&HostView],
     is_sticky: bool,
     console: &Console,
 ) -> Result<Destination, Failure> {
-    let handover = SocketHandover::prepare();
+    let socket_passer = SshSocketPasser::start_if_supported();
     let mut routes: Vec<Option<(IpAddr, EffectiveConfig)>> = vec![None; candidates.len()];
     let target = |index: usize| {
         let host = candidates[index];
         let effective = effective_config(ssh, parent, Some(host));
         let address = address_of(host, effective.family);
         let target = match address {
-            _ if effective.no_probe_reason.is_some() || handover.is_err() => ProbeTarget::SkipProbe,
+            _ if effective.no_probe_reason.is_some() || socket_passer.is_err() => ProbeTarget::SkipProbe,
             None => ProbeTarget::Unreachable,
             Some(address) => ProbeTarget::Addresses(vec![SocketAddr::new(address, effective.port)]),
         };
@@ -142,22 +150,22 @@ fn probe_candidates(
     let chosen = ProbeResults { candidates, ports, results: &outcome.results }.chosen_index(console)?;
     let (address, effective) = routes[chosen].take().expect("the chosen host was probed");
     let socket_inode = outcome.connection.as_ref().and_then(lease::socket_inode);
-    let handover_options = outcome.connection.zip(handover.ok()).and_then(|(connection, handover)| {
+    let socket_passing_options = outcome.connection.zip(socket_passer.ok()).and_then(|(connection, socket_passer)| {
         // If the handover fails, ssh opens its own connection.
-        handover.send_connection(&connection, effective.keep_alive).ok()
+        socket_passer.send_connection(&connection, effective.keep_alive).ok()
     });
-    let handover_options = handover_options.into_iter().flatten().collect();
+    let socket_passing_options = socket_passing_options.into_iter().flatten().collect();
     Ok(Destination {
         host: candidates[chosen].clone(),
         address,
-        handover_options,
-        has_master: effective.has_control_master,
+        socket_passing_options,
+        uses_control_master: effective.has_control_master,
         socket_inode,
     })
 }
 
 /// The configuration that the calling ssh would use for `host`, or without a pick.
-fn effective_config(ssh: &Path, parent: &Parent, host: Option<&HostView>) -> EffectiveConfig {
+fn effective_config(ssh: &Path, parent: &ParentProcess, host: Option<&HostView>) -> EffectiveConfig {
     let options = host
         .into_iter()
         .flat_map(|host| [format!("-oHostName={}", host.address), format!("-oHostKeyAlias={}", host.name)]);
@@ -168,7 +176,7 @@ fn effective_config(ssh: &Path, parent: &Parent, host: Option<&HostView>) -> Eff
 
 /// Returns the parent's executable if it is ssh; running anything else with `-G` would be unsafe. The process name
 /// decides if the executable is hidden or an emulator.
-fn parent_ssh_path(parent: &Parent) -> Option<PathBuf> {
+fn parent_ssh_path(parent: &ParentProcess) -> Option<PathBuf> {
     let is_ssh = |name: &str| name.starts_with("ssh") || name.ends_with("ssh");
     let executable = parent.executable.as_deref().and_then(Path::file_name).and_then(OsStr::to_str);
     match executable {
@@ -188,7 +196,7 @@ fn sets_proxy(arguments: &[OsString]) -> bool {
 }
 
 /// Whether ssh only prints its configuration (`-G`) or controls a master (`-O`).
-fn does_not_connect(arguments: &[OsString]) -> bool {
+fn opens_no_connection(arguments: &[OsString]) -> bool {
     let mut args = arguments.iter().map(|arg| arg.as_encoded_bytes());
     let mut has_seen_host = false;
     while let Some(arg) = args.next() {
@@ -202,8 +210,8 @@ fn does_not_connect(arguments: &[OsString]) -> bool {
             Some(_) | None => return false,
         };
         let value_option_index = letters.iter().position(|letter| OPTIONS_WITH_VALUE.contains(letter));
-        let is_switch = |letter| letters[..value_option_index.unwrap_or(letters.len())].contains(letter);
-        if is_switch(&b'G') || value_option_index.is_some_and(|index| letters[index] == b'O') {
+        let has_flag = |letter| letters[..value_option_index.unwrap_or(letters.len())].contains(letter);
+        if has_flag(&b'G') || value_option_index.is_some_and(|index| letters[index] == b'O') {
             return true;
         }
         if value_option_index.is_some_and(|index| index + 1 == letters.len()) {
@@ -215,7 +223,7 @@ fn does_not_connect(arguments: &[OsString]) -> bool {
 
 /// The pick matches only the ssh process `owner`, and moves itself away once read. It uses `sh` because the user's
 /// shell is unknown.
-fn choice_file_text(
+fn host_choice_file_text(
     args: &AliasOptions,
     destination: &Destination,
     owner: ProcessIdentity,
@@ -223,29 +231,30 @@ fn choice_file_text(
 ) -> Result<String, Failure> {
     let (directory, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
     let directory = ssh_safe_path(directory)?;
-    let owner_check = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {owner} || exit 1");
+    let owner_check_script =
+        format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {owner} || exit 1");
     // The path can contain spaces.
-    let move_to_used = format!("IFS=; cd $0 && mv {name} {USED_CHOICES_DIR}; true");
+    let mark_used_script = format!("IFS=; cd $0 && mv {name} {USED_HOST_CHOICES_DIR}; true");
     let mut text = format!(
-        "Match originalhost {} exec \"exec sh -c '{owner_check}; {move_to_used}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
+        "Match originalhost {} exec \"exec sh -c '{owner_check_script}; {mark_used_script}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
         args.name, destination.address, destination.host.name
     );
-    for (keyword, value) in &destination.handover_options {
+    for (keyword, value) in &destination.socket_passing_options {
         text += &format!("    {keyword} {value}\n");
     }
     Ok(text)
 }
 
 /// Removes the picks of local processes that have ended. Temporary files, which start with a dot, expire by age.
-fn remove_orphaned_choice_files(directory: &SshDirectory, realm: &str) {
-    for pick in directory.all_choice_files() {
+fn remove_orphaned_choice_files(directory: &SshDirectory, pid_namespace: &str) {
+    for pick in directory.all_host_choice_files() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
         if name.starts_with('.') {
             continue;
         }
         let mut parts = name.split(':').skip(1);
         if let (Some(pick_realm), Some(owner)) = (parts.next(), parts.next())
-            && pick_realm == realm
+            && pick_realm == pid_namespace
             && !owner.parse().is_ok_and(ProcessIdentity::is_running)
         {
             let _ = fs::remove_file(pick);
@@ -254,12 +263,12 @@ fn remove_orphaned_choice_files(directory: &SshDirectory, realm: &str) {
 }
 
 /// Compares file times only, because hosts that share a home have different clocks.
-fn remove_expired_choice_files(directory: &SshDirectory, realm: &str, newest: &Path) {
+fn remove_expired_choice_files(directory: &SshDirectory, pid_namespace: &str, newest: &Path) {
     let modified_time = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
     let Some(now) = modified_time(newest) else { return };
-    for pick in directory.all_choice_files() {
+    for pick in directory.all_host_choice_files() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
-        let is_local = name.split(':').nth(1) == Some(realm);
+        let is_local = name.split(':').nth(1) == Some(pid_namespace);
         let max_age = if is_local { MAX_LOCAL_CHOICE_FILE_AGE } else { MAX_REMOTE_CHOICE_FILE_AGE };
         let is_old = |time| now.duration_since(time).is_ok_and(|age| age > max_age);
         if modified_time(&pick).is_some_and(is_old) {
@@ -276,7 +285,7 @@ mod tests {
     fn parent_process_is_recognised_as_ssh_by_name() {
         let ssh = |program: Option<&str>, name: &str| {
             let program = program.map(PathBuf::from);
-            parent_ssh_path(&Parent {
+            parent_ssh_path(&ParentProcess {
                 identity: ProcessIdentity { pid: 1, start_time: 0 },
                 executable: program,
                 name: name.into(),
@@ -312,12 +321,12 @@ mod tests {
             "-Oexit lab",
             "lab -vO stop",
         ] {
-            assert!(does_not_connect(&split_args(line)), "{line}");
+            assert!(opens_no_connection(&split_args(line)), "{line}");
         }
         for line in
             ["lab", "-F G lab", "-oG=1 lab", "-p22 lab make -j8", "-l G -- lab G", "-x -- lab sftp", "-tt lab ls -l"]
         {
-            assert!(!does_not_connect(&split_args(line)), "{line}");
+            assert!(!opens_no_connection(&split_args(line)), "{line}");
         }
     }
 }

@@ -21,10 +21,10 @@ pub(crate) fn run(options: &GatewayOptions, force_reselect: bool, console: &Cons
     options.print_gpu_notice(console);
     let mut chooser = HostChooser::sticky(&query, &options.choose, console);
     chooser.force_reselect = force_reselect;
-    let connected = chooser.choose(None, |hosts| connect_to_first(options, &query, hosts, console));
+    let connected = chooser.choose(None, |hosts| connect_to_first_reachable(options, &query, hosts, console));
     let (host, connection) = connected.map_err(|failure| options.add_port_hint(failure))?;
-    let result = match chooser.commit(&host) {
-        Some(lease) => lease.hold(|| relay::run(&connection)),
+    let result = match chooser.record_chosen_host(&host) {
+        Some(lease) => lease.hold_while(|| relay::run(&connection)),
         None => relay::run(&connection),
     };
     result
@@ -32,7 +32,7 @@ pub(crate) fn run(options: &GatewayOptions, force_reselect: bool, console: &Cons
         .map_err(|error| Failure::new(Exit::Network, format_args!("connection to {} failed ({error})", host.name), ""))
 }
 
-fn connect_to_first(
+fn connect_to_first_reachable(
     options: &GatewayOptions,
     query: &HostQuery,
     candidates: &[&HostView],

@@ -16,12 +16,16 @@ use crate::launch::ssh::effective::{EffectiveConfig, SSH_PORT};
 use crate::model::{HostName, HostView};
 
 /// Prints the known-hosts lines, then fails if a host has none.
-pub(crate) fn print(alias: &HostName, options: &GatewayOptions, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn print_known_hosts_lines(
+    alias: &HostName,
+    options: &GatewayOptions,
+    console: &Console,
+) -> Result<Exit, Failure> {
     let query = options.host_query(console)?;
     let mut table = query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?.table;
     down_hosts::append_expired_hosts(&query, &mut table);
-    let hosts = possible_hosts(options, &query, &table)?;
-    let revoked = revocations(&hosts, console)?;
+    let hosts = selectable_hosts(options, &query, &table)?;
+    let revoked = collect_revoked_keys(&hosts, console)?;
     let mut hosts_by_key: BTreeMap<KnownHostsEntry, Vec<&str>> = BTreeMap::new();
     let (mut missing, mut certificate_only) = (Vec::new(), Vec::new());
     for (name, effective) in &hosts {
@@ -56,7 +60,7 @@ pub(crate) fn print(alias: &HostName, options: &GatewayOptions, console: &Consol
 }
 
 /// The hosts that `connect` could choose now or later, with their ssh configuration.
-fn possible_hosts<'t>(
+fn selectable_hosts<'t>(
     options: &GatewayOptions,
     query: &HostQuery,
     table: &'t HostTable,
@@ -88,11 +92,14 @@ fn possible_hosts<'t>(
 }
 
 /// All revoked keys. The alias stands for every host, so a revocation for any name applies to it.
-fn revocations(hosts: &BTreeMap<&str, EffectiveConfig>, console: &Console) -> Result<BTreeSet<String>, Failure> {
-    for list in hosts.values().flat_map(|host| &host.revoked_keys).collect::<BTreeSet<_>>() {
+fn collect_revoked_keys(
+    hosts: &BTreeMap<&str, EffectiveConfig>,
+    console: &Console,
+) -> Result<BTreeSet<String>, Failure> {
+    for list in hosts.values().flat_map(|host| &host.revoked_keys_file).collect::<BTreeSet<_>>() {
         console.warn(format_args!("{list} is not applied; copy it to the laptop and set RevokedHostKeys there"));
     }
-    let files: BTreeSet<_> = hosts.values().flat_map(|host| &host.known_hosts).collect();
+    let files: BTreeSet<_> = hosts.values().flat_map(|host| &host.known_hosts_files).collect();
     let mut revoked = BTreeSet::new();
     for file in files.into_iter().filter(|file| file.exists()) {
         revoked.extend(known_hosts::revoked_keys(file)?);
@@ -104,16 +111,16 @@ fn revocations(hosts: &BTreeMap<&str, EffectiveConfig>, console: &Console) -> Re
 /// own commands use as `HostKeyAlias`.
 fn known_host_entries(name: &str, effective: &EffectiveConfig) -> Result<BTreeSet<KnownHostsEntry>, Failure> {
     let hostname = effective.hostname.as_deref().unwrap_or(name);
-    let mut lookups = match &effective.key_alias {
+    let mut lookup_names = match &effective.host_key_alias {
         Some(alias) => vec![alias.clone()],
         None if effective.port == SSH_PORT => vec![hostname.to_owned(), name.to_owned()],
         None => vec![format!("[{hostname}]:{}", effective.port), hostname.to_owned(), name.to_owned()],
     };
-    lookups.dedup();
+    lookup_names.dedup();
     let mut entries = BTreeSet::new();
-    for lookup in lookups {
-        for file in effective.known_hosts.iter().filter(|file| file.exists()) {
-            entries.extend(known_hosts::find(file, &lookup.to_ascii_lowercase())?);
+    for lookup in lookup_names {
+        for file in effective.known_hosts_files.iter().filter(|file| file.exists()) {
+            entries.extend(known_hosts::find_entries_for_host(file, &lookup.to_ascii_lowercase())?);
         }
         if entries.iter().any(|entry| entry.role == KeyRole::Host) {
             break;

@@ -35,7 +35,7 @@ impl KnownHostsEntry {
 }
 
 /// The entries of `file` that apply to `name`.
-pub(super) fn find(file: &Path, name: &str) -> Result<Vec<KnownHostsEntry>, Failure> {
+pub(super) fn find_entries_for_host(file: &Path, name: &str) -> Result<Vec<KnownHostsEntry>, Failure> {
     let output = Command::new("ssh-keygen").args(["-F", name, "-f"]).arg(file).output().map_err(|error| {
         Failure::new(Exit::Failed, format_args!("cannot run ssh-keygen ({error})"), "install openssh-client")
     })?;

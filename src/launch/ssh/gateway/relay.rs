@@ -17,19 +17,21 @@ use socket2::{SockRef, TcpKeepalive};
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// With the kernel's nine probes, an idle connection to a host that lost power ends after ten minutes.
-const KEEPALIVE: Duration = Duration::from_secs(60);
+const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns when the host closes the connection or stdout has no reader. The end of stdin is passed on as a half-close.
 pub(super) fn run(connection: &TcpStream) -> io::Result<()> {
     connection.set_nodelay(true)?;
-    SockRef::from(connection).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+    SockRef::from(connection).set_tcp_keepalive(
+        &TcpKeepalive::new().with_time(TCP_KEEPALIVE_INTERVAL).with_interval(TCP_KEEPALIVE_INTERVAL),
+    )?;
     let upstream = connection.try_clone()?;
     thread::Builder::new().spawn(move || {
         // After an error here, the other direction still delivers what the host has sent, and then ends.
-        let _ = copy(io::stdin().as_fd(), upstream.as_fd());
+        let _ = copy_until_closed(io::stdin().as_fd(), upstream.as_fd());
         let _ = upstream.shutdown(Shutdown::Write);
     })?;
-    match copy(connection.as_fd(), io::stdout().as_fd()) {
+    match copy_until_closed(connection.as_fd(), io::stdout().as_fd()) {
         // sshd resets the connection if it exits with unread input. The laptop's ssh reports an unexpected end.
         Ok(()) | Err(Errno::EPIPE | Errno::ECONNRESET) => Ok(()),
         Err(errno) => Err(errno.into()),
@@ -37,11 +39,11 @@ pub(super) fn run(connection: &TcpStream) -> io::Result<()> {
 }
 
 /// Copies until either end is closed. The descriptors may be non-blocking.
-fn copy(source: BorrowedFd<'_>, destination: BorrowedFd<'_>) -> nix::Result<()> {
+fn copy_until_closed(source: BorrowedFd<'_>, destination: BorrowedFd<'_>) -> nix::Result<()> {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let mut poll_fds = [PollFd::new(source, PollFlags::POLLIN), PollFd::new(destination, PollFlags::empty())];
-        wait(&mut poll_fds)?;
+        wait_until_ready(&mut poll_fds)?;
         if poll_fds[1].any() == Some(true) {
             return Ok(());
         }
@@ -52,14 +54,16 @@ fn copy(source: BorrowedFd<'_>, destination: BorrowedFd<'_>) -> nix::Result<()> 
         };
         while !data.is_empty() {
             match write(destination, data) {
-                Err(Errno::EINTR | Errno::EAGAIN) => wait(&mut [PollFd::new(destination, PollFlags::POLLOUT)])?,
+                Err(Errno::EINTR | Errno::EAGAIN) => {
+                    wait_until_ready(&mut [PollFd::new(destination, PollFlags::POLLOUT)])?
+                }
                 length => data = &data[length?..],
             }
         }
     }
 }
 
-fn wait(descriptors: &mut [PollFd<'_>]) -> nix::Result<()> {
+fn wait_until_ready(descriptors: &mut [PollFd<'_>]) -> nix::Result<()> {
     loop {
         match poll(descriptors, PollTimeout::NONE) {
             Err(Errno::EINTR) => {}

@@ -50,14 +50,14 @@ impl fmt::Display for Gateway {
             write!(f, "-p {port} ")?;
         }
         if let Some(user) = &self.user {
-            write!(f, "{}@", quoted(user))?;
+            write!(f, "{}@", quote_for_local_shell(user))?;
         }
         f.write_str(&self.host)
     }
 }
 
 /// Prints the stanza. It spells out the executable and the daemon, because sshd runs commands without a login profile.
-pub(crate) fn print(
+pub(crate) fn print_ssh_config_stanza(
     name: &HostName,
     gateway: &Gateway,
     options: &GatewayOptions,
@@ -71,12 +71,13 @@ pub(crate) fn print(
     // Finds a wrong port or a misspelt label now instead of at each login.
     query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?;
     options.print_gpu_notice(console);
-    let mut args = canonical_args::build(&options.choose, &query.daemon);
+    let mut args = canonical_args::host_selection_args(&options.choose, &query.daemon);
     args.extend(options.ssh_port.map(|port| format!("--ssh-port={port}")));
     let arguments: String = args.iter().map(|arg| format!(" {}", shell::quote(arg))).collect();
-    let program = shell::quote_path(&executable()?);
-    let remote_command =
-        |command: &str| format!("ssh {PROXY_OPTIONS} {gateway} {}", quoted(&format!("{program} {command}{arguments}")));
+    let program = shell::quote_path(&executable_path_keeping_symlink()?);
+    let remote_command = |command: &str| {
+        format!("ssh {PROXY_OPTIONS} {gateway} {}", quote_for_local_shell(&format!("{program} {command}{arguments}")))
+    };
     let proxy_line = |command: &str| format!("    ProxyCommand {}", remote_command(command).replace('%', "%%"));
     let mut lines = vec![
         // The file that this is appended to may lack a final newline.
@@ -96,7 +97,7 @@ pub(crate) fn print(
         "    UpdateHostKeys no".to_owned(),
     ];
     let user = gateway.user.clone().or_else(|| env::var("USER").ok()).filter(|user| !user.is_empty());
-    lines.extend(user.map(|user| format!("    User {}", quoted(&user))));
+    lines.extend(user.map(|user| format!("    User {}", quote_for_local_shell(&user))));
     if lines.iter().any(|line| line.contains(char::is_control)) {
         let message = "control characters cannot be used in an ssh_config file";
         return Err(Failure::new(Exit::Usage, message, "remove tabs and line breaks from the options"));
@@ -106,14 +107,14 @@ pub(crate) fn print(
 }
 
 /// Quotes one word for the laptop's shell. Double quotes keep the single quotes for the gateway's shell readable.
-fn quoted(text: &str) -> String {
+fn quote_for_local_shell(text: &str) -> String {
     let shell_word = shell::quote(text);
     if shell_word == text || text.contains(['"', '$', '`', '\\', '!']) { shell_word } else { format!("\"{text}\"") }
 }
 
 /// This executable's absolute path. A symbolic link is kept, because an upgrade may change its target.
-fn executable() -> Result<PathBuf, Failure> {
-    let target = alias::executable()?;
+fn executable_path_keeping_symlink() -> Result<PathBuf, Failure> {
+    let target = alias::executable_path()?;
     let argv0 = PathBuf::from(env::args_os().next().unwrap_or_default());
     let search_path = env::var_os("PATH").unwrap_or_default();
     let mut paths = env::split_paths(&search_path).map(|directory| directory.join(&argv0));

@@ -24,21 +24,21 @@ const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One open connection to the sticky host.
-pub(crate) struct Lease(Flock<File>);
+pub(crate) struct StickyHostLease(Flock<File>);
 
-impl Lease {
+impl StickyHostLease {
     pub(super) fn acquire(file: File) -> io::Result<Self> {
         file.set_modified(SystemTime::now())?;
         Flock::lock(file, FlockArg::LockSharedNonblock).map(Self).map_err(|(_, errno)| errno.into())
     }
 
     /// Holds the lease while `work` runs.
-    pub fn hold<T>(self, work: impl FnOnce() -> T) -> T {
+    pub fn hold_while<T>(self, work: impl FnOnce() -> T) -> T {
         with_renewal(&self.0, work)
     }
 
-    /// Passes the lease to a background process that runs [`watch`].
-    pub fn hold_for_ssh(self, ssh: ProcessIdentity, socket_inode: Option<u64>) -> io::Result<()> {
+    /// Passes the lease to a background process that runs [`hold_lease_until_ssh_ends`].
+    pub fn hold_in_background(self, ssh: ProcessIdentity, socket_inode: Option<u64>) -> io::Result<()> {
         Command::new(env::current_exe()?)
             .args(["ssh-config", "watch", &ssh.to_string()])
             .args(socket_inode.map(|inode| inode.to_string()))
@@ -78,18 +78,18 @@ pub(crate) fn socket_inode(connection: &TcpStream) -> Option<u64> {
 
 /// `peermon ssh-config watch`: holds the lease on stdin until the process `ssh` has exited and its socket is
 /// closed. With `-f` or ControlPersist, the socket outlives that process.
-pub(crate) fn watch(ssh: ProcessIdentity, socket_inode: Option<u64>) -> Exit {
+pub(crate) fn hold_lease_until_ssh_ends(ssh: ProcessIdentity, socket_inode: Option<u64>) -> Exit {
     let Ok(file) = io::stdin().as_fd().try_clone_to_owned() else { return Exit::Failed };
     let start = Instant::now();
     with_renewal(&file.into(), || {
-        while ssh.is_running() || socket_inode.is_some_and(is_open) {
+        while ssh.is_running() || socket_inode.is_some_and(is_socket_open) {
             thread::sleep((start.elapsed() / 10).clamp(MIN_WATCH_INTERVAL, MAX_WATCH_INTERVAL));
         }
     });
     Exit::Success
 }
 
-fn is_open(socket_inode: u64) -> bool {
+fn is_socket_open(socket_inode: u64) -> bool {
     // The kernel can skip a line while other sockets close, so a miss is checked again.
     (0..2).any(|_| tcp_sockets().is_ok_and(|sockets| sockets.iter().any(|socket| socket.inode == socket_inode)))
 }

@@ -8,19 +8,19 @@ mod store;
 use std::time::Duration;
 use std::{fs, io};
 
-use super::candidates::{keep_trusted_names, select_candidates};
+use super::candidates::{exclude_untrusted_host_names, select_candidates};
 use super::canonical_args;
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, report_placements};
+use crate::cli::host_query::{HostQuery, report_job_placements};
 use crate::cli::render::names::HostNamingMode;
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
 use crate::facts::drain_of;
 use crate::model::{HostState, HostView, NodeId, OptionalFacts};
 use crate::scheduler::placement::Policy;
-use lease::Lease;
+use lease::StickyHostLease;
 use store::{HostChoiceStore, SavedHostChoice};
 
 /// How long a host is kept after the last connection: a working day.
@@ -35,7 +35,7 @@ pub(crate) struct HostChooser<'a> {
     console: &'a Console,
     store: Option<HostChoiceStore>,
     /// The stored choice, unless it has expired.
-    previous: Option<SavedHostChoice>,
+    previous_choice: Option<SavedHostChoice>,
     /// Whether to rank the hosts even if the previous one is usable.
     pub force_reselect: bool,
     pub adds_pending_load: bool,
@@ -44,7 +44,7 @@ pub(crate) struct HostChooser<'a> {
 impl<'a> HostChooser<'a> {
     /// A chooser that neither reads nor stores a choice.
     pub fn stateless(query: &'a HostQuery, console: &'a Console) -> Self {
-        Self { query, console, store: None, previous: None, force_reselect: false, adds_pending_load: true }
+        Self { query, console, store: None, previous_choice: None, force_reselect: false, adds_pending_load: true }
     }
 
     /// Loads the choice for these options. Storage errors are warnings, so that a user over quota can still log in.
@@ -54,26 +54,26 @@ impl<'a> HostChooser<'a> {
                 console.warn(format_args!("{}; connections may reach different hosts", failure.message))
             })
             .ok();
-        let previous = store.as_ref().and_then(|store| {
+        let previous_choice = store.as_ref().and_then(|store| {
             store.read().unwrap_or_else(|error| {
                 console.warn(format_args!("cannot read {} ({error}); choosing again", store.host_file().display()));
                 None
             })
         });
-        let previous = previous.filter(|record| record.idle.is_none_or(|idle| idle < IDLE_TIMEOUT));
-        Self { store, previous, ..Self::stateless(query, console) }
+        let previous_choice = previous_choice.filter(|record| record.idle_time.is_none_or(|idle| idle < IDLE_TIMEOUT));
+        Self { store, previous_choice, ..Self::stateless(query, console) }
     }
 
     /// Calls `try_connect` with the previous host alone and, if that fails, with the best other hosts.
     pub fn choose<T>(
         &self,
-        tries: Option<Count>,
+        max_candidates: Option<Count>,
         mut try_connect: impl FnMut(&[&HostView]) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let Self { query, console, .. } = *self;
-        let previous = self.previous.as_ref().filter(|_| !self.force_reselect);
-        let table = match (query.fetch_and_print_warnings(console), previous) {
-            (Err(failure), Some(record)) if failure.exit == Exit::NoDaemon && self.is_trusted(record) => {
+        let previous_choice = self.previous_choice.as_ref().filter(|_| !self.force_reselect);
+        let table = match (query.fetch_and_print_warnings(console), previous_choice) {
+            (Err(failure), Some(record)) if failure.exit == Exit::NoDaemon && self.is_host_name_trusted(record) => {
                 console.warn(format_args!("{}; using your previous host {}", failure.message, record.name));
                 return try_connect(&[&placeholder_host(record)]);
             }
@@ -82,7 +82,7 @@ impl<'a> HostChooser<'a> {
         let mut ranking = query.rank(&table);
         console.print_stderr(&query.explanation(&ranking, HostNamingMode::Names));
         let mut previous_failure = None;
-        if let Some(record) = previous {
+        if let Some(record) = previous_choice {
             match self.check_previous_host(record, &table).map(|host| try_connect(&[&host])) {
                 Ok(Ok(connected)) => return Ok(connected),
                 Ok(Err(failure)) => {
@@ -92,9 +92,9 @@ impl<'a> HostChooser<'a> {
                 Err(reason) => console.info(format_args!("your previous host {} is {reason}", record.name)),
             }
         }
-        keep_trusted_names(query, &mut ranking, Some(console));
+        exclude_untrusted_host_names(query, &mut ranking, Some(console));
         try_connect(
-            &select_candidates(query, &table, &ranking, tries)
+            &select_candidates(query, &table, &ranking, max_candidates)
                 .map_err(|failure| previous_failure.unwrap_or(failure))?,
         )
     }
@@ -102,11 +102,11 @@ impl<'a> HostChooser<'a> {
     /// Returns the previous host, or the reason to leave it. While a connection is open, only the probe decides whether
     /// the host is down, because a stopped daemon does not end ssh sessions.
     fn check_previous_host(&self, record: &SavedHostChoice, table: &HostTable) -> Result<HostView, &'static str> {
-        if !self.is_trusted(record) {
+        if !self.is_host_name_trusted(record) {
             return Err("not listed in [ssh] names");
         }
         let same_name = table.hosts.iter().filter(|host| host.name == record.name);
-        let has_open_connection = record.idle.is_none();
+        let has_open_connection = record.idle_time.is_none();
         match same_name.min_by_key(|host| (!host.state.is_available(), host.address != record.address)) {
             None if has_open_connection || table.up_seconds < GOSSIP_CONVERGENCE_SECONDS => {
                 Ok(placeholder_host(record))
@@ -120,20 +120,20 @@ impl<'a> HostChooser<'a> {
         }
     }
 
-    fn is_trusted(&self, record: &SavedHostChoice) -> bool {
+    fn is_host_name_trusted(&self, record: &SavedHostChoice) -> bool {
         let names = self.query.settings.files.ssh.names.as_ref();
         names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&record.name)))
     }
 
     /// Records a connection to `host`. Only a change of host counts as pending load.
-    pub fn commit(self, host: &HostView) -> Option<Lease> {
-        let is_new_host = self.previous.as_ref().is_none_or(|record| record.name != host.name);
+    pub fn record_chosen_host(self, host: &HostView) -> Option<StickyHostLease> {
+        let is_new_host = self.previous_choice.as_ref().is_none_or(|record| record.name != host.name);
         // Probing can outlast the daemon's deadline for the first connection.
         if is_new_host
             && self.adds_pending_load
             && let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment)
         {
-            report_placements(&mut client, [(host, 1)]);
+            report_job_placements(&mut client, [(host, 1)]);
         }
         let store = self.store?;
         if is_new_host || self.force_reselect {
@@ -149,11 +149,11 @@ impl<'a> HostChooser<'a> {
 }
 
 fn open_store(query: &HostQuery, choose: &ChooseArgs) -> Result<HostChoiceStore, Failure> {
-    let directory =
-        HostChoiceStore::directory(&query.settings.environment, &canonical_args::build(choose, &query.daemon))
-            .ok_or_else(|| {
-                Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path")
-            })?;
+    let directory = HostChoiceStore::directory(
+        &query.settings.environment,
+        &canonical_args::host_selection_args(choose, &query.daemon),
+    )
+    .ok_or_else(|| Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path"))?;
     HostChoiceStore::open(directory.clone())
         .map_err(|error| Failure::new(Exit::Failed, format_args!("cannot use {} ({error})", directory.display()), ""))
 }

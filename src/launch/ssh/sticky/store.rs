@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use sha2::{Digest, Sha256};
 
-use super::lease::Lease;
+use super::lease::StickyHostLease;
 use crate::config::Environment;
 use crate::model::{HostName, HostView};
 use crate::os::fs::atomic_file;
@@ -30,7 +30,7 @@ pub(super) struct SavedHostChoice {
     pub name: HostName,
     pub address: IpAddr,
     /// The time since the last connection closed, or `None` while one is open.
-    pub idle: Option<Duration>,
+    pub idle_time: Option<Duration>,
 }
 
 /// Exclusive access to one choice.
@@ -83,16 +83,18 @@ impl HostChoiceStore {
         };
         let path = self.lease_file(&name);
         let is_closed = lock::try_acquire(&path)?.is_some();
-        let idle = fs::metadata(&path)?.modified()?.elapsed().unwrap_or_default();
-        Ok(Some(SavedHostChoice { name, address, idle: is_closed.then_some(idle) }))
+        let idle_time = fs::metadata(&path)?.modified()?.elapsed().unwrap_or_default();
+        Ok(Some(SavedHostChoice { name, address, idle_time: is_closed.then_some(idle_time) }))
     }
 
     /// Stores `host` and registers one open connection to it.
-    pub fn write(&self, host: &HostView) -> io::Result<Lease> {
+    pub fn write(&self, host: &HostView) -> io::Result<StickyHostLease> {
         if !self.read_host().is_ok_and(|(name, address)| name == host.name && address == host.address) {
             atomic_file::replace_secret(&self.host_file(), &format!("{} {}\n", host.name, host.address), None)?;
         }
         // On NFS, a shared lock needs read access.
-        Lease::acquire(File::options().read(true).append(true).create(true).open(self.lease_file(&host.name))?)
+        StickyHostLease::acquire(
+            File::options().read(true).append(true).create(true).open(self.lease_file(&host.name))?,
+        )
     }
 }

@@ -60,7 +60,9 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
         return match name {
             Identifier::FreeSpace(_) => bytes(),
             _ if is_pattern => text.parse().map(Operand::Pattern),
-            _ if comparison.is_ordering() => number(super::values::parse_magnitude(text)).map(|_| Operand::Text),
+            _ if comparison.is_ordering() => {
+                number(super::values::parse_number_with_any_unit(text)).map(|_| Operand::Text)
+            }
             _ => Ok(Operand::Text),
         };
     };
@@ -78,7 +80,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
             Err(ValueError::from_error(&format_args!("{field} is not numeric; compare it with ==, != or =~")))
         }
         Unit::Flag => {
-            parse::boolean(text).map(Operand::Flag).ok_or_else(|| ValueError::expected(text, "true or false"))
+            parse::parse_boolean(text).map(Operand::Flag).ok_or_else(|| ValueError::expected(text, "true or false"))
         }
         Unit::State => parse_state(text, is_pattern),
         _ if is_pattern => text.parse().map(Operand::Pattern),
@@ -86,14 +88,14 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
             "name" | "address" | "addresses" if text.contains(['*', '?']) => {
                 Err(ValueError::with_problem(text, "is a pattern; compare it with =~ or !~"))
             }
-            "name" => text.parse::<HostList<HostPattern>>().map(any_of),
-            "address" | "addresses" => text.parse::<HostList<IpAddr>>().map(any_of),
+            "name" => text.parse::<HostList<HostPattern>>().map(operand_from_list),
+            "address" | "addresses" => text.parse::<HostList<IpAddr>>().map(operand_from_list),
             _ => Ok(Operand::Text),
         },
     }
 }
 
-fn any_of<T: ToString>(list: HostList<T>) -> Operand {
+fn operand_from_list<T: ToString>(list: HostList<T>) -> Operand {
     Operand::AnyOf(list.0.iter().map(ToString::to_string).collect())
 }
 

@@ -44,7 +44,7 @@ enum Expression {
     /// A disjunction.
     Any(Vec<Expression>),
     Not(Box<Expression>),
-    /// A name on its own; see [`Found::is_truthy`].
+    /// A name on its own; see [`HostValue::is_truthy`].
     Truthy(Identifier),
     /// The value is known.
     Has(Identifier),
@@ -192,15 +192,15 @@ impl Filter {
 
 impl Expression {
     /// Whether this could ever evaluate to `target` on `host`. If that is uncertain, it could.
-    fn could_evaluate_to(&self, target: bool, host: &HostView) -> bool {
+    fn could_evaluate_to(&self, wanted_result: bool, host: &HostView) -> bool {
         match self {
-            Self::All(parts) | Self::Any(parts) if matches!(self, Self::All(_)) == target => {
-                parts.iter().all(|part| part.could_evaluate_to(target, host))
+            Self::All(parts) | Self::Any(parts) if matches!(self, Self::All(_)) == wanted_result => {
+                parts.iter().all(|part| part.could_evaluate_to(wanted_result, host))
             }
-            Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_evaluate_to(target, host)),
-            Self::Not(part) => part.could_evaluate_to(!target, host),
+            Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_evaluate_to(wanted_result, host)),
+            Self::Not(part) => part.could_evaluate_to(!wanted_result, host),
             Self::Compare(name, comparison @ (Comparison::Greater | Comparison::AtLeast), literal)
-                if target && name.is_field(memory_available::FIELD_NAME) =>
+                if wanted_result && name.is_field(memory_available::FIELD_NAME) =>
             {
                 let total = |mib: u32| HostValue::Number((u64::from(mib) << 20) as f64, Unit::Bytes);
                 host.memory_total_mib.is_none_or(|mib| total(mib).compare(*comparison, literal) == Some(true))
@@ -208,7 +208,7 @@ impl Expression {
             Self::Truthy(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => {
                 !name.is_static_field()
                     || name.resolve(host) == HostValue::Unknown
-                    || self.evaluate(host) == Some(target)
+                    || self.evaluate(host) == Some(wanted_result)
             }
             Self::Gpus(_) => true,
         }
@@ -286,11 +286,11 @@ impl Expression {
 }
 
 /// Three-valued AND, or OR if `dominant` is true. One operand equal to `dominant` settles the result.
-fn combine_three_valued_logic(parts: impl Iterator<Item = Option<bool>>, dominant: bool) -> Option<bool> {
-    let mut result = Some(!dominant);
+fn combine_three_valued_logic(parts: impl Iterator<Item = Option<bool>>, short_circuit_value: bool) -> Option<bool> {
+    let mut result = Some(!short_circuit_value);
     for part in parts {
         match part {
-            Some(is_true) if is_true == dominant => return part,
+            Some(is_true) if is_true == short_circuit_value => return part,
             Some(_) => {}
             None => result = None,
         }

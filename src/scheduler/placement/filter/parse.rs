@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use super::literal::Literal;
-use super::values::parse_magnitude;
+use super::values::parse_number_with_any_unit;
 use super::{Comparison, Expression, Filter, Identifier};
 use crate::facts::{Field, GpuRequest};
 
@@ -155,7 +155,7 @@ impl Parser<'_> {
     }
 
     /// Consumes the next token if it is one of `expected`.
-    fn consume(&mut self, expected: &[&str]) -> bool {
+    fn consume_token_if(&mut self, expected: &[&str]) -> bool {
         let is_match = match self.tokens.get(self.position) {
             Some((_, Token::Operator(operator))) => expected.contains(operator),
             Some((_, Token::Word(word))) => is_keyword(word) && expected.contains(&word.to_ascii_lowercase().as_str()),
@@ -167,7 +167,7 @@ impl Parser<'_> {
 
     fn parse_or(&mut self, depth: usize) -> Result<Expression, FilterError> {
         let mut parts = vec![self.parse_and(depth)?];
-        while self.consume(&["||", "|", "or"]) {
+        while self.consume_token_if(&["||", "|", "or"]) {
             parts.push(self.parse_and(depth)?);
         }
         Ok(join_if_multiple(parts, Expression::Any))
@@ -175,7 +175,7 @@ impl Parser<'_> {
 
     fn parse_and(&mut self, depth: usize) -> Result<Expression, FilterError> {
         let mut parts = vec![self.parse_condition(depth)?];
-        while self.consume(&["&&", "&", "and"]) {
+        while self.consume_token_if(&["&&", "&", "and"]) {
             parts.push(self.parse_condition(depth)?);
         }
         Ok(join_if_multiple(parts, Expression::All))
@@ -185,12 +185,12 @@ impl Parser<'_> {
         if depth >= NESTING_DEPTH_MAX {
             return Err(self.error_here(format!("the expression is nested more than {NESTING_DEPTH_MAX} levels deep")));
         }
-        if self.consume(&["!", "not"]) {
+        if self.consume_token_if(&["!", "not"]) {
             return Ok(Expression::Not(Box::new(self.parse_condition(depth + 1)?)));
         }
-        if self.consume(&["("]) {
+        if self.consume_token_if(&["("]) {
             let inner = self.parse_or(depth + 1)?;
-            return if self.consume(&[")"]) { Ok(inner) } else { Err(self.error_here("expected ')'")) };
+            return if self.consume_token_if(&[")"]) { Ok(inner) } else { Err(self.error_here("expected ')'")) };
         }
         let Some((position, Token::Word(word))) = self.tokens.get(self.position).cloned() else {
             return Err(self.error_here("expected a field name (see 'peermon query --fields help')"));
@@ -200,9 +200,9 @@ impl Parser<'_> {
         }
         self.position += 1;
         let function = word.to_ascii_lowercase();
-        if ["has", "gpu"].contains(&function.as_str()) && self.consume(&["("]) {
+        if ["has", "gpu"].contains(&function.as_str()) && self.consume_token_if(&["("]) {
             let (start, argument) = self.parse_multiword_value(|_| function == "gpu")?;
-            if !self.consume(&[")"]) {
+            if !self.consume_token_if(&[")"]) {
                 return Err(self.error_here("expected ')'"));
             }
             if function == "has" {
@@ -214,13 +214,13 @@ impl Parser<'_> {
             }));
         }
         let name = parse_name(&word, position);
-        if self.consume(&["in"]) {
+        if self.consume_token_if(&["in"]) {
             let list = self.parse_list(&name)?;
             return Ok(Expression::In(name, list));
         }
         let operators = Comparison::OPERATORS.iter().chain([&(Comparison::Equal, "=")]);
         for (comparison, operator) in operators {
-            if self.consume(&[operator]) {
+            if self.consume_token_if(&[operator]) {
                 let value = self.parse_value(&name, *comparison)?;
                 return Ok(Expression::Compare(name, *comparison, value));
             }
@@ -229,18 +229,18 @@ impl Parser<'_> {
     }
 
     fn parse_list(&mut self, name: &Identifier) -> Result<Vec<Literal>, FilterError> {
-        if !self.consume(&["("]) {
+        if !self.consume_token_if(&["("]) {
             return Err(self.error_here("expected a list such as (a, b)"));
         }
         let mut literals = vec![self.parse_value(name, Comparison::Equal)?];
-        while self.consume(&[COMMA]) {
+        while self.consume_token_if(&[COMMA]) {
             literals.push(self.parse_value(name, Comparison::Equal)?);
         }
-        if self.consume(&[")"]) { Ok(literals) } else { Err(self.error_here("expected ')'")) }
+        if self.consume_token_if(&[")"]) { Ok(literals) } else { Err(self.error_here("expected ')'")) }
     }
 
     fn parse_value(&mut self, name: &Identifier, comparison: Comparison) -> Result<Literal, FilterError> {
-        let (start, text) = self.parse_multiword_value(|words| parse_magnitude(words).is_some())?;
+        let (start, text) = self.parse_multiword_value(|words| parse_number_with_any_unit(words).is_some())?;
         Ok(Literal::parse(name, comparison, &text).unwrap_or_else(|error| {
             self.record_value_error(start, &error);
             Literal::from_unvalidated_text(&text)
@@ -258,8 +258,8 @@ impl Parser<'_> {
             Token::Quoted(_) | Token::Operator(_) => None,
         });
         let words: Vec<&str> = words.collect();
-        let mut runs = (2..=words.len()).rev().map(|count| (count, words[..count].join(" ")));
-        let (count, text) = runs.find(|(_, text)| is_one_value(text)).unwrap_or((1, first));
+        let mut joined_prefixes = (2..=words.len()).rev().map(|count| (count, words[..count].join(" ")));
+        let (count, text) = joined_prefixes.find(|(_, text)| is_one_value(text)).unwrap_or((1, first));
         self.position += count;
         Ok((start, text))
     }

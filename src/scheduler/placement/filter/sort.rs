@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::str::FromStr;
 
 use super::Identifier;
-use super::values::{HostValue, parse_magnitude};
+use super::values::{HostValue, parse_number_with_any_unit};
 use crate::model::HostView;
 use crate::model::parse::ValueError;
 use crate::model::parse::hostlist::natural_order;
@@ -54,7 +54,7 @@ impl SortKey {
             HostValue::Aliases(texts) => texts.into_iter().next()?,
             HostValue::Fact(text) => text,
         };
-        let number = parse_magnitude(&text).filter(|_| self.name.field().is_none());
+        let number = parse_number_with_any_unit(&text).filter(|_| self.name.field().is_none());
         (!text.is_empty()).then(|| (number.unwrap_or(f64::INFINITY), text))
     }
 }

@@ -109,7 +109,7 @@ fn unreported_values_evaluate_to_unknown() {
 }
 
 #[test]
-fn display_is_fully_parenthesised() {
+fn filter_is_displayed_fully_parenthesised() {
     for (text, expected) in [
         ("a or b and not c", "(a || (b && !c))"),
         ("load<3&cores>=8|console", "(((load1 < 3) && (cores >= 8)) || console)"),
@@ -172,7 +172,7 @@ fn unknown_field_names_in_filter_are_detected() {
 }
 
 #[test]
-fn explains_and_counts_failing_conditions() {
+fn filter_explains_and_counts_failing_conditions() {
     let explain = |text: &str| text.parse::<Filter>().unwrap().explain_mismatch(&host());
     assert_eq!(explain("load < 3"), "");
     assert_eq!(explain("load < 3 && cores > 8"), "cores > 8 (actual: 8)");

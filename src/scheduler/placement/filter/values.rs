@@ -34,7 +34,9 @@ impl HostValue {
         match field.value(host) {
             Value::Unknown => Self::Unknown,
             Value::Flag(flag) => Self::Flag(flag),
-            Value::Number(number) => Self::Number(number as f64 / f64::from(field.unit.scale()), field.unit),
+            Value::Number(number) => {
+                Self::Number(number as f64 / f64::from(field.unit.stored_per_displayed_unit()), field.unit)
+            }
             Value::Text(text) => Self::Texts(vec![text]),
             Value::TextList(texts) => Self::Texts(texts),
             Value::Labels(labels) => Self::Texts(labels.iter().map(ToString::to_string).collect()),
@@ -77,8 +79,10 @@ impl HostValue {
             Self::Flag(flag) => Some(*flag),
             Self::Number(number, _) => Some(*number > 0.0),
             Self::Texts(texts) => Some(texts.iter().any(|text| !text.is_empty())),
-            Self::Aliases(texts) => Some(texts.iter().any(|text| parse::boolean(text) != Some(false))),
-            Self::Fact(text) => parse::boolean(text).or(Some(parse_magnitude(text).is_none_or(|number| number > 0.0))),
+            Self::Aliases(texts) => Some(texts.iter().any(|text| parse::parse_boolean(text) != Some(false))),
+            Self::Fact(text) => {
+                parse::parse_boolean(text).or(Some(parse_number_with_any_unit(text).is_none_or(|number| number > 0.0)))
+            }
         }
     }
 
@@ -151,7 +155,7 @@ fn compare_numbers(comparison: Comparison, number: f64, other: f64) -> bool {
     }
 }
 
-/// `comparison` is never a negation: [`Found::compare`] handles those.
+/// `comparison` is never a negation: [`HostValue::compare`] handles those.
 fn compare_text(text: &str, comparison: Comparison, literal: &Literal) -> Option<bool> {
     match &literal.value {
         _ if comparison.is_ordering() => compare_as_quantities(text, comparison, &literal.text),
@@ -168,7 +172,7 @@ fn compare_text(text: &str, comparison: Comparison, literal: &Literal) -> Option
 fn compare_as_quantities(text: &str, comparison: Comparison, other: &str) -> Option<bool> {
     let parse_both = |parser: fn(&str) -> Option<f64>| parser(text).zip(parser(other));
     let (number, other) = if parse_plain_number(text).or(parse_plain_number(other)).is_some() {
-        parse_both(parse_magnitude)
+        parse_both(parse_number_with_any_unit)
     } else {
         parse_both(parse_bytes).or_else(|| parse_both(parse_seconds))
     }?;
@@ -176,7 +180,7 @@ fn compare_as_quantities(text: &str, comparison: Comparison, other: &str) -> Opt
 }
 
 /// The value of a number with any unit. With nothing else to go by, `m` is minutes and `M` is MiB.
-pub(super) fn parse_magnitude(text: &str) -> Option<f64> {
+pub(super) fn parse_number_with_any_unit(text: &str) -> Option<f64> {
     facts::parse_quantity(text)
         .or_else(|| parse_plain_number(text))
         .or_else(|| parse_bytes(text))

@@ -25,13 +25,13 @@ fn job_claim(waiter: u32) -> Claim {
 }
 
 /// A long-running host with four GPUs.
-fn ledger_with_free_gpus(free: u32) -> Ledger {
-    let mut ledger = Ledger::new(Timestamp::from_micros(0));
+fn ledger_with_free_gpus(free: u32) -> ReservationLedger {
+    let mut ledger = ReservationLedger::new(Timestamp::from_micros(0));
     ledger.record_gpu_sample(at_seconds(0), (0b1111, free));
     ledger
 }
 
-impl Ledger {
+impl ReservationLedger {
     /// Answers on a fresh sample.
     fn submit_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
         self.record_gpu_sample(at_seconds(second), (self.all_gpus, self.free_gpus));
@@ -39,15 +39,16 @@ impl Ledger {
     }
 
     /// The holder's process id equals `waiter`.
-    fn attach_holder(&mut self, second: u64, waiter: u32, running_on: u32) -> HoldAnswer {
+    fn attach_holder(&mut self, second: u64, waiter: u32, running_on: u32) -> HoldReservationAnswer {
         let (host, request) = (NodeId::from_u64(0), request_id(waiter).encode());
-        let hold = Hold { host, request, acceptable_gpus: 0xffff, count: 1, running_on, age_seconds: 0 };
+        let hold =
+            HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count: 1, running_on, age_seconds: 0 };
         self.hold(at_seconds(second), hold, ReservationOwner { uid: 1000, pid: Some(waiter), name: None })
     }
 }
 
-fn held(devices: u32) -> HoldAnswer {
-    HoldAnswer::Held { devices, idle_seconds: 0 }
+fn held(devices: u32) -> HoldReservationAnswer {
+    HoldReservationAnswer::Held { devices, idle_seconds: 0 }
 }
 
 #[test]
@@ -85,7 +86,7 @@ fn small_gpu_requests_do_not_overtake_a_large_one() {
 }
 
 #[test]
-fn silent_waiter_is_skipped_but_keeps_its_position() {
+fn inactive_request_is_skipped_but_keeps_queue_position() {
     let mut ledger = ledger_with_free_gpus(0b0001);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
     assert_eq!(ledger.submit_claim(11, 2, claim(2, 1)), Given(1));
@@ -97,39 +98,39 @@ fn silent_waiter_is_skipped_but_keeps_its_position() {
 #[test]
 fn job_slot_is_granted_to_the_earliest_waiter() {
     let mut ledger = ledger_with_free_gpus(0);
-    let host_claim = |request| Claim { fitting: Claim::JOB_SLOT, ..queued_claim(request, 1) };
-    let empty = |request| Claim { fitting: 0, ..host_claim(request) };
-    assert_eq!(ledger.submit_claim(0, 1, empty(1)), NotNow(0));
-    assert_eq!(ledger.submit_claim(1, 2, empty(2)), NotNow(1));
-    assert_eq!(ledger.submit_claim(4, 2, host_claim(2)), NotNow(1));
-    assert_eq!(ledger.submit_claim(5, 1, host_claim(1)), Given(Claim::JOB_SLOT));
-    assert_eq!(ledger.submit_claim(7, 2, host_claim(2)), NotNow(0));
-    assert_eq!(ledger.submit_claim(8, 3, empty(3)), NotNow(1));
-    assert_eq!(ledger.submit_claim(16, 2, host_claim(2)), Given(Claim::JOB_SLOT));
-    assert_eq!(ledger.submit_claim(16, 4, host_claim(4)), NotNow(1));
-    assert_eq!(ledger.submit_claim(17, 3, empty(3)), NotNow(0));
-    assert_eq!(ledger.submit_claim(26, 4, host_claim(4)), Given(Claim::JOB_SLOT));
+    let job_slot_claim = |request| Claim { fitting: Claim::JOB_SLOT, ..queued_claim(request, 1) };
+    let claim_with_empty_mask = |request| Claim { fitting: 0, ..job_slot_claim(request) };
+    assert_eq!(ledger.submit_claim(0, 1, claim_with_empty_mask(1)), NotNow(0));
+    assert_eq!(ledger.submit_claim(1, 2, claim_with_empty_mask(2)), NotNow(1));
+    assert_eq!(ledger.submit_claim(4, 2, job_slot_claim(2)), NotNow(1));
+    assert_eq!(ledger.submit_claim(5, 1, job_slot_claim(1)), Given(Claim::JOB_SLOT));
+    assert_eq!(ledger.submit_claim(7, 2, job_slot_claim(2)), NotNow(0));
+    assert_eq!(ledger.submit_claim(8, 3, claim_with_empty_mask(3)), NotNow(1));
+    assert_eq!(ledger.submit_claim(16, 2, job_slot_claim(2)), Given(Claim::JOB_SLOT));
+    assert_eq!(ledger.submit_claim(16, 4, job_slot_claim(4)), NotNow(1));
+    assert_eq!(ledger.submit_claim(17, 3, claim_with_empty_mask(3)), NotNow(0));
+    assert_eq!(ledger.submit_claim(26, 4, job_slot_claim(4)), Given(Claim::JOB_SLOT));
 }
 
 #[test]
-fn reservation_lasts_until_its_holder_dies() {
+fn reservation_lasts_until_its_owning_process_dies() {
     let mut ledger = ledger_with_free_gpus(1);
     assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(1));
     assert_eq!(ledger.submit_claim(110, 2, job_claim(2)), NotNow(0), "a password prompt");
     assert_eq!(ledger.attach_holder(110, 1, 0), held(1));
     ledger.submit_claim(111, 1, job_claim(1).cancellation());
-    ledger.release(at_seconds(111), job_claim(1).request, 1001);
+    ledger.release_reservation(at_seconds(111), job_claim(1).request, 1001);
     ledger.end_dead_reservations(at_seconds(9_000), |_| true);
     assert_eq!(ledger.submit_claim(9_000, 2, job_claim(2)), NotNow(0));
     ledger.end_dead_reservations(at_seconds(9_001), |_| false);
-    assert!(ledger.take_sample_request());
+    assert!(ledger.take_gpu_sample_request());
     assert_eq!(ledger.take_waiters_to_wake(at_seconds(9_001)), [(NodeId::from_u64(2), request_id(2))]);
     assert_eq!(ledger.submit_claim(9_001, 2, job_claim(2)), Given(1));
 }
 
 #[test]
 fn expired_grant_is_replaced_only_if_a_gpu_is_free() {
-    for (free, expected) in [(0b01, HoldAnswer::Unavailable), (0b11, held(0b10))] {
+    for (free, expected) in [(0b01, HoldReservationAnswer::Unavailable), (0b11, held(0b10))] {
         let mut ledger = ledger_with_free_gpus(free);
         assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(1));
         assert_eq!(ledger.submit_claim(121, 2, job_claim(2)), Given(1));
@@ -139,11 +140,11 @@ fn expired_grant_is_replaced_only_if_a_gpu_is_free() {
 
 #[test]
 fn no_gpu_is_granted_during_restart_grace_period() {
-    let mut ledger = Ledger::new(at_seconds(0));
+    let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_gpu_sample(at_seconds(0), (0b11, 0b11));
     assert_eq!(ledger.submit_claim(0, 1, claim(1, 1)), NotNow(0));
-    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(SETTLING_BIT));
-    assert_eq!(ledger.attach_holder(1, 3, 0), HoldAnswer::Settling);
+    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(RETRY_SOON_BIT));
+    assert_eq!(ledger.attach_holder(1, 3, 0), HoldReservationAnswer::Settling);
     assert_eq!(ledger.attach_holder(4, 1, 0b01), held(0b01));
     assert_eq!(ledger.submit_claim(5, 1, job_claim(2)), Given(0b10));
 }
@@ -151,19 +152,19 @@ fn no_gpu_is_granted_during_restart_grace_period() {
 #[test]
 fn gpu_is_granted_only_with_a_recent_sample() {
     let mut ledger = ledger_with_free_gpus(0b11);
-    assert_eq!(ledger.answer_claim(at_seconds(6), NodeId::from_u64(1), job_claim(1)), NotNow(SETTLING_BIT));
-    assert!(ledger.take_sample_request());
+    assert_eq!(ledger.answer_claim(at_seconds(6), NodeId::from_u64(1), job_claim(1)), NotNow(RETRY_SOON_BIT));
+    assert!(ledger.take_gpu_sample_request());
     ledger.free_gpus = 0b10;
     assert_eq!(ledger.submit_claim(6, 1, job_claim(1)), Given(0b10));
 }
 
 #[test]
-fn gpu_idle_time_runs_from_last_use_to_last_sample() {
+fn gpu_idle_time_is_measured_up_to_the_last_sample() {
     let mut ledger = ledger_with_free_gpus(1);
     ledger.attach_holder(0, 1, 0);
     ledger.record_gpu_sample(at_seconds(50), (1, 0));
     ledger.record_gpu_sample(at_seconds(70), (1, 1));
-    assert_eq!(ledger.attach_holder(500, 1, 1), HoldAnswer::Held { devices: 1, idle_seconds: 20 });
+    assert_eq!(ledger.attach_holder(500, 1, 1), HoldReservationAnswer::Held { devices: 1, idle_seconds: 20 });
 }
 
 /// Free GPUs are set aside only while a waiter's host has credit, which three GPUs use up in about 11 minutes.
@@ -173,12 +174,12 @@ fn long_waiting_request_keeps_its_queue_priority() {
     for second in 0..7_200 {
         assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
         assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
-        let small = claim(3, 1);
-        if let Given(_) = ledger.submit_claim(second, 3, small) {
+        let one_gpu_claim = claim(3, 1);
+        if let Given(_) = ledger.submit_claim(second, 3, one_gpu_claim) {
             assert!(second > 1_200, "a small job overtook after {second} s");
             let is_exhausted = |host| ledger.credits.is_exhausted(at_seconds(second), NodeId::from_u64(host));
             assert!(is_exhausted(1) && is_exhausted(2), "a small job overtook a waiter that has credit");
-            ledger.submit_claim(second, 3, small.cancellation());
+            ledger.submit_claim(second, 3, one_gpu_claim.cancellation());
         }
     }
     ledger.free_gpus = 0b1111;
@@ -188,7 +189,7 @@ fn long_waiting_request_keeps_its_queue_priority() {
 }
 
 #[test]
-fn grant_released_unused_costs_gpu_time_credit() {
+fn unused_reservation_is_charged_to_the_requester() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     for round in 0..20 {
         assert_eq!(ledger.submit_claim(round * 29, 1, claim(round, 4)), Given(0b1111));
@@ -204,19 +205,19 @@ fn grant_released_unused_costs_gpu_time_credit() {
 }
 
 #[test]
-fn grants_used_by_a_job_cost_no_gpu_time_credit() {
+fn used_reservation_is_not_charged_to_the_requester() {
     let mut ledger = ledger_with_free_gpus(1);
     for waiter in 0..300 {
         let second = u64::from(waiter) * 30;
         assert_eq!(ledger.submit_claim(second, 1, job_claim(waiter)), Given(1));
         ledger.attach_holder(second + 20, waiter, 0);
-        ledger.release(at_seconds(second + 30), job_claim(waiter).request, 1000);
+        ledger.release_reservation(at_seconds(second + 30), job_claim(waiter).request, 1000);
     }
     assert!(!ledger.credits.is_exhausted(at_seconds(9_000), NodeId::from_u64(1)));
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Action {
+enum LedgerAction {
     Claim {
         requester: u64,
         count: u8,
@@ -232,12 +233,12 @@ enum Action {
     },
 }
 
-fn action() -> impl Strategy<Value = Action> {
+fn action() -> impl Strategy<Value = LedgerAction> {
     prop_oneof![
-        8 => (1..5_u64, 0..5_u8, any::<bool>()).prop_map(|(requester, count, waits)| Action::Claim { requester, count, waits }),
-        4 => (1..5_u8).prop_map(|count| Action::Hold { count }),
-        2 => Just(Action::Release),
-        1 => (0..16_u32).prop_map(|free_gpus| Action::Sample { free_gpus }),
+        8 => (1..5_u64, 0..5_u8, any::<bool>()).prop_map(|(requester, count, waits)| LedgerAction::Claim { requester, count, waits }),
+        4 => (1..5_u8).prop_map(|count| LedgerAction::Hold { count }),
+        2 => Just(LedgerAction::Release),
+        1 => (0..16_u32).prop_map(|free_gpus| LedgerAction::Sample { free_gpus }),
     ]
 }
 
@@ -246,7 +247,7 @@ struct ExpectedGrant {
     requester: u64,
     request: u64,
     devices: u32,
-    until: u64,
+    expiry_second: u64,
     is_held: bool,
 }
 
@@ -257,14 +258,14 @@ proptest! {
         let mut grants: Vec<ExpectedGrant> = Vec::new();
         for (delay, request, action) in steps {
             now += delay;
-            grants.retain(|grant| grant.until > now);
-            if let Action::Sample { free_gpus } = action {
+            grants.retain(|grant| grant.expiry_second > now);
+            if let LedgerAction::Sample { free_gpus } = action {
                 ledger.free_gpus = free_gpus;
             }
             ledger.record_gpu_sample(at_seconds(now), (ledger.all_gpus, ledger.free_gpus));
             let available = grants.iter().fold(ledger.free_gpus, |free, grant| free & !grant.devices);
             match action {
-                Action::Claim { requester, count, waits } => {
+                LedgerAction::Claim { requester, count, waits } => {
                     let answer = ledger.submit_claim(now, requester, Claim { waits, ..claim(request, count) });
                     prop_assert_ne!(answer, ClaimAnswer::Open);
                     let is_own = |grant: &ExpectedGrant| (grant.requester, grant.request) == (requester, request);
@@ -274,27 +275,27 @@ proptest! {
                         prop_assert_eq!(answer, Given(grant.devices));
                     } else if let Given(devices) = answer {
                         prop_assert_eq!(devices & !available, 0);
-                        grants.push(ExpectedGrant { requester, request, devices, until: now + 30, is_held: false });
+                        grants.push(ExpectedGrant { requester, request, devices, expiry_second: now + 30, is_held: false });
                     }
                 }
-                Action::Hold { count } => {
+                LedgerAction::Hold { count } => {
                     let host = NodeId::from_u64(0);
-                    let hold = Hold { host, request, acceptable_gpus: 0xffff, count, running_on: 0, age_seconds: 0 };
+                    let hold = HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count, running_on: 0, age_seconds: 0 };
                     let answer = ledger.hold(at_seconds(now), hold, ReservationOwner::default());
-                    let held = if let HoldAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
+                    let held = if let HoldReservationAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
                     if let Some(grant) = grants.iter_mut().find(|grant| grant.request == request) {
                         prop_assert_eq!(held, Some(grant.devices));
-                        (grant.until, grant.is_held) = (now + 10, true);
+                        (grant.expiry_second, grant.is_held) = (now + 10, true);
                     } else if let Some(devices) = held {
                         prop_assert_eq!(devices & !available, 0);
-                        grants.push(ExpectedGrant { requester: 0, request, devices, until: now + 10, is_held: true });
+                        grants.push(ExpectedGrant { requester: 0, request, devices, expiry_second: now + 10, is_held: true });
                     }
                 }
-                Action::Release => {
-                    ledger.release(at_seconds(now), request, ReservationOwner::default().uid);
+                LedgerAction::Release => {
+                    ledger.release_reservation(at_seconds(now), request, ReservationOwner::default().uid);
                     grants.retain(|grant| !grant.is_held || grant.request != request);
                 }
-                Action::Sample { .. } => {}
+                LedgerAction::Sample { .. } => {}
             }
         }
     }

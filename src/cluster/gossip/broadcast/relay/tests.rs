@@ -26,20 +26,21 @@ impl RelayHarness {
     /// Runs `action` and returns the messages that it queued.
     fn run(&mut self, action: impl FnOnce(&mut Relay, &GossipContext, &mut BroadcastSender)) -> Vec<(NodeId, Message)> {
         let Self { rng, relay_selector, reachability, outbox, .. } = self;
-        let fanout = &mut BroadcastSender { rng, relay_selector, reachability, outbox };
-        action(&mut self.relay, &self.fixture.context(), fanout);
+        let broadcast_sender = &mut BroadcastSender { rng, relay_selector, reachability, outbox };
+        action(&mut self.relay, &self.fixture.context(), broadcast_sender);
         let sent = self.outbox.take_all(self.fixture.now).into_iter();
         sent.map(|(destination, message)| (member_id(destination), message)).collect()
     }
 
     fn tick(&mut self) -> Vec<(NodeId, Message)> {
-        self.run(|relay, cx, fanout| relay.tick(cx, |_| false, fanout))
+        self.run(|relay, cx, broadcast_sender| relay.tick(cx, |_| false, broadcast_sender))
     }
 
     /// The group of `host`, excluding the local host.
     fn group_of(&self, host: usize) -> Vec<NodeId> {
         let live_set = &self.fixture.live_set;
-        let group = groups::members(&live_set.live_ids, self.fixture.id(host), live_set.prefix_bits).iter().copied();
+        let group =
+            groups::group_members(&live_set.live_ids, self.fixture.id(host), live_set.prefix_bits).iter().copied();
         group.filter(|id| *id != self.fixture.id(0)).collect()
     }
 
@@ -50,7 +51,7 @@ impl RelayHarness {
     /// Delivers a handover of the latest report of `host`.
     fn receive_relay_request(&mut self, host: usize, urgency: Urgency) {
         let (id, record_ref) = (self.fixture.id(host), RecordRef::from_record(&self.report(host)));
-        self.relay.enqueue(
+        self.relay.enqueue_for_relaying(
             &self.fixture.context(),
             Some(id),
             self.fixture.live_set.prefix_bits,
@@ -72,17 +73,17 @@ fn host_ids_in_records(message: &Message) -> Vec<NodeId> {
 }
 
 #[test]
-fn report_goes_to_relays_now_and_local_group_later() {
+fn report_is_sent_to_relays_first_and_own_group_after_delay() {
     let mut harness = RelayHarness::new();
-    let handovers = harness.run(Relay::send_report_to_relays);
+    let relay_requests = harness.run(Relay::send_report_to_relays);
     let local_group = harness.group_of(0);
     let groups: Vec<Vec<NodeId>> =
         groups::group_index_ranges(&harness.fixture.live_set.live_ids, harness.fixture.live_set.prefix_bits)
             .map(|range| harness.fixture.live_set.live_ids[range].to_vec())
             .filter(|group| !group.contains(&harness.fixture.id(0)))
             .collect();
-    assert_eq!(handovers.len(), groups.len());
-    for (group, (id, _)) in groups.iter().zip(&handovers) {
+    assert_eq!(relay_requests.len(), groups.len());
+    for (group, (id, _)) in groups.iter().zip(&relay_requests) {
         assert!(group.contains(id));
     }
     assert_eq!(harness.relay.deadline(), Some(harness.fixture.now.after(Duration::from_secs(5))));
@@ -93,7 +94,7 @@ fn report_goes_to_relays_now_and_local_group_later() {
 }
 
 #[test]
-fn late_report_is_added_to_pending_relay_bundle() {
+fn report_arriving_before_deadline_joins_pending_batch() {
     let mut harness = RelayHarness::new();
     let end = harness.fixture.now.after(Duration::from_secs(5));
     harness.receive_relay_request(20, Urgency::Routine);
@@ -130,7 +131,7 @@ fn urgent_records_are_batched_and_deduplicated() {
 }
 
 /// Bundle send times when an urgent report arrives every 100 ms. `prepare` is called for each origin.
-fn bundle_times_during_flood(prepare: impl Fn(&mut Fixture, NodeId)) -> Vec<u128> {
+fn batch_send_times_during_flood(prepare: impl Fn(&mut Fixture, NodeId)) -> Vec<u128> {
     let mut harness = RelayHarness::new();
     let (start, mut send_times) = (harness.fixture.now, Vec::new());
     for step in 0..25 {
@@ -148,23 +149,25 @@ fn bundle_times_during_flood(prepare: impl Fn(&mut Fixture, NodeId)) -> Vec<u128
 }
 
 #[test]
-fn urgent_bundles_are_rate_limited() {
-    let refutations = bundle_times_during_flood(|fixture, origin| fixture.add_suspicion(origin, fixture.id(1)));
-    assert_eq!(refutations, [100, 200, 300, 600, 1_100, 1_600, 2_100]);
+fn batches_of_urgent_records_are_rate_limited() {
+    let refutation_send_times =
+        batch_send_times_during_flood(|fixture, origin| fixture.add_suspicion(origin, fixture.id(1)));
+    assert_eq!(refutation_send_times, [100, 200, 300, 600, 1_100, 1_600, 2_100]);
 }
 
 #[test]
-fn bundles_of_only_load_reports_have_lower_rate_limit() {
-    assert_eq!(bundle_times_during_flood(|_, _| {}), [100, 200, 300, 900, 1_600, 2_400]);
+fn load_reports_have_stricter_rate_limit_than_urgent_events() {
+    assert_eq!(batch_send_times_during_flood(|_, _| {}), [100, 200, 300, 900, 1_600, 2_400]);
 }
 
 #[test]
 fn urgent_traffic_is_rate_limited_per_source_host() {
     let mut harness = RelayHarness::new();
     let prefix_bits = harness.fixture.live_set.prefix_bits;
-    let recipient_count = groups::members(&harness.fixture.live_set.live_ids, harness.fixture.id(0), prefix_bits).len();
+    let recipient_count =
+        groups::group_members(&harness.fixture.live_set.live_ids, harness.fixture.id(0), prefix_bits).len();
     let tokens = ((DATAGRAM_OVERHEAD_BYTES + harness.report(20).wire_bytes()) * recipient_count)
-        .div_ceil(ORIGIN_BYTES_PER_TOKEN);
+        .div_ceil(BYTES_PER_RATE_LIMIT_TOKEN);
     let is_accepted = |harness: &mut RelayHarness| {
         harness.fixture.publish_report(20);
         harness.receive_relay_request(20, Urgency::Urgent);
@@ -186,12 +189,16 @@ fn suspicion_is_sent_six_times_via_different_relays() {
     let (start, suspect) = (harness.fixture.now, harness.fixture.id(20));
     harness.fixture.add_suspicion(suspect, harness.fixture.id(0));
     let suspicion = harness.fixture.roster.suspicion_of(start, suspect).unwrap().value;
-    let is_handover = |(_, message): &(NodeId, Message)| matches!(message, Message::Handover { .. });
+    let is_relay_request = |(_, message): &(NodeId, Message)| matches!(message, Message::Handover { .. });
     let relays = |sent: Vec<(NodeId, Message)>| -> Vec<NodeId> {
-        sent.into_iter().filter(is_handover).map(|(id, _)| id).collect()
+        sent.into_iter().filter(is_relay_request).map(|(id, _)| id).collect()
     };
-    let mut transmissions =
-        vec![(0, relays(harness.run(|relay, cx, fanout| relay.send_urgent_to_relays(cx, &suspicion, fanout))))];
+    let mut transmissions = vec![(
+        0,
+        relays(
+            harness.run(|relay, cx, broadcast_sender| relay.send_urgent_to_relays(cx, &suspicion, broadcast_sender)),
+        ),
+    )];
     while let Some(deadline) = harness.relay.deadline() {
         harness.fixture.now = deadline;
         let relays = relays(harness.tick());
@@ -207,13 +214,17 @@ fn suspicion_is_sent_six_times_via_different_relays() {
 fn report_is_resent_once_via_another_relay_if_relay_fails() {
     let mut harness = RelayHarness::new();
     let (failed_relay, _) = harness.run(Relay::send_report_to_relays).remove(0);
-    let retries = harness.run(|relay, cx, fanout| relay.retry_with_other_relay(cx, failed_relay, fanout));
+    let retries =
+        harness.run(|relay, cx, broadcast_sender| relay.retry_with_other_relay(cx, failed_relay, broadcast_sender));
     let index = harness.fixture.live_set.live_ids.binary_search(&failed_relay).unwrap();
     assert!(
         matches!(&retries[..], [(id, _)] if *id != failed_relay && harness.group_of(index).contains(id)),
         "{retries:?}"
     );
-    assert_eq!(harness.run(|relay, cx, fanout| relay.retry_with_other_relay(cx, failed_relay, fanout)), []);
+    assert_eq!(
+        harness.run(|relay, cx, broadcast_sender| relay.retry_with_other_relay(cx, failed_relay, broadcast_sender)),
+        []
+    );
 }
 
 #[test]
@@ -221,7 +232,7 @@ fn unvalidated_metadata_does_not_block_other_records() {
     let mut harness = RelayHarness::new();
     let metadata = harness.fixture.roster.metadata_of(harness.fixture.now, harness.fixture.id(20)).unwrap().value;
     let (id, prefix_bits) = (harness.fixture.id(20), harness.fixture.live_set.prefix_bits);
-    harness.relay.enqueue(
+    harness.relay.enqueue_for_relaying(
         &harness.fixture.context(),
         Some(id),
         prefix_bits,
@@ -230,7 +241,7 @@ fn unvalidated_metadata_does_not_block_other_records() {
     );
     harness.receive_relay_request(30, Urgency::Urgent);
     harness.fixture.advance_millis(100);
-    let sent = harness.run(|relay, cx, fanout| relay.tick(cx, |candidate| candidate == id, fanout));
+    let sent = harness.run(|relay, cx, broadcast_sender| relay.tick(cx, |candidate| candidate == id, broadcast_sender));
     assert!(sent.iter().all(|(_, message)| host_ids_in_records(message) == [harness.fixture.id(30)]));
     assert_eq!(
         (sent.len(), harness.relay.deadline()),

@@ -11,7 +11,7 @@ fn is_ping(message: &Message) -> bool {
     matches!(message, Message::Ping { .. })
 }
 
-fn is_inquiry(message: &Message) -> bool {
+fn is_indirect_probe_request(message: &Message) -> bool {
     matches!(message, Message::Inquire(_))
 }
 
@@ -26,7 +26,7 @@ impl DetectorHarness {
     /// Host 0 is the watcher, and every host has just been heard.
     fn new(hosts: u8) -> Self {
         let (fixture, mut detector) = (Fixture::new(hosts), FailureDetector::new(SeededRng::new(1)));
-        detector.update_from_ring(&fixture.context(), &mut Effects::new());
+        detector.update_watch_assignments(&fixture.context(), &mut Effects::new());
         Self { start: fixture.now, fixture, detector }
     }
 
@@ -39,7 +39,7 @@ impl DetectorHarness {
             if self.elapsed().is_multiple_of(100) {
                 (1..self.fixture.live_set.live_ids.len())
                     .filter(|host| is_sending(*host))
-                    .for_each(|host| self.fixture.receive_from(host));
+                    .for_each(|host| self.fixture.mark_host_as_heard(host));
             }
             let mut out = Effects::new();
             if self.detector.deadline().is_some_and(|deadline| deadline <= self.fixture.now) {
@@ -55,13 +55,13 @@ impl DetectorHarness {
     }
 
     /// Delivers a verdict for the latest indirect probe.
-    fn deliver_verdict(&mut self, effects: &[(u128, Effect)], verdict: Verdict) -> Effects {
-        let last_inquiry = effects.iter().rev().find_map(|(_, effect)| match effect {
+    fn deliver_probe_result(&mut self, effects: &[(u128, Effect)], probe_result: Verdict) -> Effects {
+        let last_probe_request = effects.iter().rev().find_map(|(_, effect)| match effect {
             Effect::Send(Destination::Member(id), Message::Inquire(inquiry)) => Some((*id, inquiry.token)),
             _ => None,
         });
-        let ((helper, token), mut out) = (last_inquiry.expect("an inquiry was sent"), Effects::new());
-        self.detector.handle_probe_verdict(self.fixture.now, helper, token, verdict, &mut out);
+        let ((helper, token), mut out) = (last_probe_request.expect("an inquiry was sent"), Effects::new());
+        self.detector.handle_indirect_probe_result(self.fixture.now, helper, token, probe_result, &mut out);
         out
     }
 }
@@ -78,7 +78,7 @@ fn send_times(effects: &[(u128, Effect)], recipient: NodeId, predicate: impl Fn(
 }
 
 #[test]
-fn heartbeats_rotate_among_three_watchers() {
+fn heartbeats_are_sent_to_three_peers_in_turn() {
     let mut harness = DetectorHarness::new(8);
     let effects = harness.run(10_000, |_| true);
     let mut times_per_watcher: Vec<Vec<u128>> =
@@ -94,7 +94,7 @@ fn heartbeats_rotate_among_three_watchers() {
 }
 
 #[test]
-fn only_silent_ring_predecessors_are_pinged() {
+fn only_the_three_monitored_hosts_are_pinged_when_silent() {
     let mut harness = DetectorHarness::new(8);
     let effects = harness.run(2_950, |_| false);
     for host in 1..8 {
@@ -104,15 +104,15 @@ fn only_silent_ring_predecessors_are_pinged() {
 }
 
 #[test]
-fn unanswered_pings_trigger_indirect_probes_then_hello() {
+fn unanswered_pings_trigger_indirect_probes_then_handshake() {
     let mut harness = DetectorHarness::new(12);
     let effects = harness.run(3_200, |host| host != 11);
-    let inquiry_times: Vec<u128> = effects
+    let probe_request_times: Vec<u128> = effects
         .iter()
-        .filter(|(_, effect)| !recipients(std::slice::from_ref(effect), is_inquiry).is_empty())
+        .filter(|(_, effect)| !recipients(std::slice::from_ref(effect), is_indirect_probe_request).is_empty())
         .map(|(millis, _)| *millis)
         .collect();
-    assert_eq!(inquiry_times, [3_060; HELPERS_PER_PROBE]);
+    assert_eq!(probe_request_times, [3_060; INDIRECT_PROBE_PEER_COUNT]);
     let hello = Effect::SendHello(harness.fixture.roster.socket_of(harness.fixture.id(11)).unwrap());
     assert_eq!(
         effects.iter().filter(|(_, effect)| *effect == hello).map(|(millis, _)| *millis).collect::<Vec<_>>(),
@@ -125,7 +125,7 @@ fn host_is_suspected_after_pings_and_indirect_probe_fail() {
     let mut harness = DetectorHarness::new(12);
     let (is_sending, suspect) = (|host| host != 11, Effect::RaiseSuspicion(harness.fixture.id(11)));
     let effects = harness.run(3_400, is_sending);
-    assert_eq!(harness.deliver_verdict(&effects, Verdict::Silent), []);
+    assert_eq!(harness.deliver_probe_result(&effects, Verdict::Silent), []);
     let effects = harness.run(6_000, is_sending);
     let suspicion_times: Vec<u128> =
         effects.iter().filter(|(_, effect)| *effect == suspect).map(|(millis, _)| *millis).collect();
@@ -146,35 +146,35 @@ fn two_host_cluster_detects_failure_without_indirect_probe() {
     assert!(harness.run(5_000, |_| false).iter().any(|(_, effect)| *effect == suspect));
 }
 
-/// Host 11 is silent, but a helper reports it alive after the third ping. Runs `after_verdict` and returns the later
+/// Host 11 is silent, but a helper reports it alive after the third ping. Runs `after_probe_result` and returns the later
 /// effects.
-fn run_with_alive_verdict(
+fn run_with_indirect_probe_success(
     harness: &mut DetectorHarness,
-    after_verdict: impl FnOnce(&mut DetectorHarness),
+    after_probe_result: impl FnOnce(&mut DetectorHarness),
 ) -> Vec<Effect> {
     let effects = harness.run(3_100, |host| host != 11);
-    assert_eq!(harness.deliver_verdict(&effects, Verdict::Alive), []);
-    after_verdict(harness);
+    assert_eq!(harness.deliver_probe_result(&effects, Verdict::Alive), []);
+    after_probe_result(harness);
     harness.run(7_000, |host| host != 11).into_iter().map(|(_, effect)| effect).collect()
 }
 
 #[test]
-fn indirect_ack_with_new_report_prevents_suspicion() {
+fn host_is_not_suspected_after_indirect_ack_and_new_report() {
     let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(11);
-    let effects = run_with_alive_verdict(&mut harness, |harness| harness.fixture.publish_report(11));
+    let effects = run_with_indirect_probe_success(&mut harness, |harness| harness.fixture.publish_report(11));
     assert!(effects.contains(&Effect::MarkAlive(id)) && !effects.contains(&Effect::RaiseSuspicion(id)));
 }
 
 #[test]
-fn indirect_ack_without_new_report_is_ignored() {
+fn host_without_new_report_is_suspected_despite_indirect_ack() {
     let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(11);
-    assert!(run_with_alive_verdict(&mut harness, |_| {}).contains(&Effect::RaiseSuspicion(id)));
+    assert!(run_with_indirect_probe_success(&mut harness, |_| {}).contains(&Effect::RaiseSuspicion(id)));
 }
 
 #[test]
-fn indirect_ack_alone_clears_non_neighbour_probe() {
+fn indirect_ack_stops_pings_to_additionally_watched_host() {
     let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
@@ -182,7 +182,7 @@ fn indirect_ack_alone_clears_non_neighbour_probe() {
     let effects = harness.run(3_150, is_sending);
     assert_eq!(send_times(&effects, id, is_ping).len(), 4);
     let started_at = harness.start.after(Duration::from_millis(2_900));
-    assert_eq!(harness.deliver_verdict(&effects, Verdict::Alive), [Effect::PingsUnanswered(id, started_at)]);
+    assert_eq!(harness.deliver_probe_result(&effects, Verdict::Alive), [Effect::PingsUnanswered(id, started_at)]);
     assert_eq!(send_times(&harness.run(6_000, is_sending), id, is_ping), []);
 }
 
@@ -191,13 +191,13 @@ fn refuted_suspicion_doubles_heartbeat_timeout() {
     let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(7);
     harness.detector.handle_refutation(harness.fixture.now, id);
-    harness.detector.update_from_ring(&harness.fixture.context(), &mut Effects::new());
+    harness.detector.update_watch_assignments(&harness.fixture.context(), &mut Effects::new());
     let effects = harness.run(5_850, |_| false);
     assert_eq!(send_times(&effects, id, is_ping), [5_800]);
 }
 
 #[test]
-fn missed_heartbeat_triggers_one_hello() {
+fn missed_heartbeat_triggers_one_handshake() {
     let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(7);
     harness.detector.record_heartbeat(&harness.fixture.context(), id);
@@ -212,7 +212,7 @@ fn missed_heartbeat_triggers_one_hello() {
 }
 
 #[test]
-fn non_neighbour_sending_heartbeats_is_watched() {
+fn unexpected_heartbeat_sender_is_pinged_when_it_goes_silent() {
     let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
@@ -220,24 +220,24 @@ fn non_neighbour_sending_heartbeats_is_watched() {
 }
 
 #[test]
-fn non_neighbour_is_no_longer_watched_after_ping_reply() {
+fn ping_reply_ends_monitoring_of_unexpected_heartbeat_sender() {
     let mut harness = DetectorHarness::new(8);
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
     assert_eq!(send_times(&harness.run(2_910, |host| host != 3), id, is_ping), [2_900]);
-    harness.fixture.receive_from(3);
+    harness.fixture.mark_host_as_heard(3);
     assert_eq!(send_times(&harness.run(20_000, |host| host != 3), id, is_ping), []);
 }
 
 #[test]
-fn new_neighbour_is_probed_at_once_if_previous_is_suspect() {
+fn host_watched_in_place_of_suspect_is_pinged_immediately() {
     let mut harness = DetectorHarness::new(8);
     let (suspect, local_id) = (harness.fixture.id(7), harness.fixture.id(0));
     harness.fixture.add_suspicion(suspect, local_id);
     harness.run(1_000, |_| false);
     harness.fixture.live_set.counts.suspect = 1;
-    harness.fixture.live_set.ring.retain(|id| *id != suspect);
-    harness.detector.update_from_ring(&harness.fixture.context(), &mut Effects::new());
+    harness.fixture.live_set.responsive_ids.retain(|id| *id != suspect);
+    harness.detector.update_watch_assignments(&harness.fixture.context(), &mut Effects::new());
     assert_eq!(send_times(&harness.run(1_100, |_| false), harness.fixture.id(4), is_ping), [1_010, 1_090]);
 }
 
@@ -250,7 +250,7 @@ fn closed_port_triggers_immediate_indirect_probe() {
     let effects = harness.run(550, |_| false);
     assert_eq!(send_times(&effects, id, is_ping), []);
     let untimed_effects: Vec<Effect> = effects.into_iter().map(|(_, effect)| effect).collect();
-    assert_eq!(recipients(&untimed_effects, is_inquiry).len(), HELPERS_PER_PROBE);
+    assert_eq!(recipients(&untimed_effects, is_indirect_probe_request).len(), INDIRECT_PROBE_PEER_COUNT);
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn delay_after_tick(fixture: &Fixture, interval: Duration) -> Duration {
 }
 
 #[test]
-fn sync_runs_every_quarter_interval_but_at_most_every_5s() {
+fn sync_period_is_quarter_of_report_interval_minimum_5s() {
     let fixture = Fixture::new(2);
     for (interval, millis) in [(60, 15_000), (20, 5_000), (8, 5_000), (1, 5_000)] {
         let delay = delay_after_tick(&fixture, Duration::from_secs(interval)).as_millis();
@@ -61,7 +61,7 @@ fn membership_change_speeds_up_sync_for_ten_seconds() {
 }
 
 #[test]
-fn peer_without_new_records_is_skipped_up_to_six_intervals() {
+fn sync_backoff_doubles_up_to_six_report_intervals() {
     let mut fixture = Fixture::new(2);
     let (peer, mut digest_sync) = (fixture.id(1), DigestSync::new(fixture.now));
     for intervals in [1, 2, 4, 6, 6] {
@@ -122,7 +122,7 @@ fn overloaded_host_replies_busy_or_suggests_other_peers() {
         assert!(summarize_response(&respond(&[])).0 >= SMALL_RESPONSE_RECORDS);
     }
     let (referred, _) = summarize_response(&respond(&[]));
-    assert!((1..=1 + PEERS_PER_REFERRAL).contains(&referred), "{referred}");
+    assert!((1..=1 + SUGGESTED_PEERS_PER_REPLY).contains(&referred), "{referred}");
     let known = [KnownVersion { id: fixture.id(0), version: Version::default() }];
     assert_eq!(respond(&known), [Effect::Send(Destination::Member(fixture.id(1)), Message::Busy)]);
 }
