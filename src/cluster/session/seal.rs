@@ -42,7 +42,7 @@ pub(super) enum DatagramKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub kind: DatagramKind,
-    /// The The id of the encryption key.
+    /// The id of the encryption key.
     pub key_id: u8,
     /// The sender's session.
     pub session: SessionId,
