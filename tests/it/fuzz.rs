@@ -67,7 +67,9 @@ fn cargo_install_finds_only_one_package() {
     let root = glob::Pattern::escape(env!("CARGO_MANIFEST_DIR"));
     let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
     for dir in ["benches", "examples", "packaging", "src", "tests"] {
-        let manifests: Vec<_> = glob::glob_with(&format!("{root}/{dir}/**/Cargo.toml"), options).unwrap().collect();
+        let found = glob::glob_with(&format!("{root}/{dir}/**/Cargo.toml"), options).unwrap().map(Result::unwrap);
+        // Git does not track the JavaScript tools.
+        let manifests: Vec<_> = found.filter(|path| path.iter().all(|part| part != "node_modules")).collect();
         assert!(manifests.is_empty(), "{manifests:?}");
     }
 }

@@ -8,7 +8,7 @@
 //! use std::time::Duration;
 //! use peermon::cluster::sim::Fleet;
 //!
-//! let mut fleet = Fleet::new(7).interval(Duration::from_secs(5)).hosts(12).loss(10);
+//! let mut fleet = Fleet::new(7).interval(Duration::from_secs(5)).hosts(12).packet_loss_percent(10);
 //! fleet.run_rounds(4);
 //! fleet.partition(6).run_rounds(10);
 //! fleet.heal().run_rounds(3);

@@ -203,14 +203,17 @@ mod tests {
     use crate::facts::HostFacts;
     use crate::sensors::{SystemdSlice, sample};
 
-    fn sample_facts(machine: &DemoMachine) -> HostFacts {
-        let root = tempfile::tempdir().unwrap();
-        for (name, text) in machine.static_proc_files().into_iter().chain(machine.changing_proc_files()) {
+    fn sample_facts(root: &tempfile::TempDir, machine: &DemoMachine) -> HostFacts {
+        write_files(root, machine.changing_proc_files());
+        sample(root.path(), SystemdSlice::User)
+    }
+
+    fn write_files(root: &tempfile::TempDir, files: Vec<(String, String)>) {
+        for (name, text) in files {
             let path = root.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        sample(root.path(), SystemdSlice::User)
     }
 
     #[test]
@@ -218,8 +221,10 @@ mod tests {
         let rng = &mut SeededRng::new(7);
         for index in 0..HARDWARE_MODELS.len() {
             let mut machine = DemoMachine::generate(index, rng);
+            let root = tempfile::tempdir().unwrap();
+            write_files(&root, machine.static_proc_files());
             for _ in 0..100 {
-                let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = sample_facts(&machine);
+                let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = sample_facts(&root, &machine);
                 let cores = cores.unwrap();
                 assert_eq!(cores, machine.model.cores);
                 assert!(load.load1_hundredths.unwrap() <= 125 * cores, "{machine:?}");

@@ -45,13 +45,16 @@ fn job_starts_in_requested_directory() {
 }
 
 #[test]
-fn remote_job_gets_only_requested_variables() {
+fn export_mode_selects_the_variables_of_a_job() {
     let cluster = Cluster::start(&[0, 0]);
     let script = r#"echo "$SET|$PASSED|${PRIVATE-unset}|$HOME""#;
-    let mut command = cluster.shell("run --exclude-self --env SET=a=b --env PASSED", script);
-    let outcome = Caller::spawn(command.env("PASSED", "two 'words'").env("PRIVATE", "secret")).finish();
     let home = cluster.hosts[1].sandbox.home.path().canonicalize().unwrap();
-    assert_eq!(outcome.stdout, format!("a=b|two 'words'|unset|{}\n", home.display()), "{outcome:?}");
+    for (mode, private) in [("auto", "secret"), ("minimal", "unset")] {
+        let mut command =
+            cluster.shell(&format!("run --exclude-self --export {mode} --env SET=a=b --env PASSED"), script);
+        let outcome = Caller::spawn(command.env("PASSED", "two 'words'").env("PRIVATE", "secret")).finish();
+        assert_eq!(outcome.stdout, format!("a=b|two 'words'|{private}|{}\n", home.display()), "{outcome:?}");
+    }
 }
 
 #[test]
