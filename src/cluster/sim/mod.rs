@@ -11,7 +11,7 @@
 //! let mut fleet = Fleet::new(7).interval(Duration::from_secs(5)).hosts(12).packet_loss_percent(10);
 //! fleet.run_rounds(4);
 //! fleet.partition(6).run_rounds(10);
-//! fleet.heal().run_rounds(3);
+//! fleet.heal_network().run_rounds(3);
 //! assert!(fleet.is_converged());
 //! ```
 //!
