@@ -504,10 +504,10 @@ fn detects_mixed_report_intervals() {
 }
 
 /// Copies the executable and changes the first digit of every occurrence of its version. The compiler may embed the
-/// text in instructions, eight bytes at a time.
+/// text in instructions, in pieces of four or eight bytes.
 fn copy_with_other_version(dir: &Path) -> PathBuf {
-    const CHUNK_LEN: usize = 8;
-    let version = &env!("CARGO_PKG_VERSION").as_bytes()[..env!("CARGO_PKG_VERSION").len().min(CHUNK_LEN)];
+    let version = env!("CARGO_PKG_VERSION").as_bytes();
+    let version = &version[..if version.len() < 8 { 4 } else { 8 }];
     let mut bytes = fs::read(binary()).unwrap();
     let offsets: Vec<usize> =
         (0..bytes.len() - version.len()).filter(|offset| bytes[*offset..].starts_with(version)).collect();
