@@ -13,6 +13,7 @@ use crate::support::wait::{ensure, eventually, eventually_within};
 /// Freezes the demo's simulation, so that a test controls node2's GPU load through its files.
 const FREEZE_DEMO: &str = r#"
 kill -STOP "$(pgrep -xf '[^ ]*peermon demo 4')"
+rm -rf /tmp/peermon-demo-*/node2/sysfs/class/kfd/kfd/proc/*
 gpus=$(echo /tmp/peermon-demo-*/node2/sysfs/class/drm)
 use_gpu() { echo "$2" >"$gpus/card$1/device/gpu_busy_percent"; }
 "#;
