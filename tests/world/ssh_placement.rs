@@ -89,7 +89,8 @@ fn gpu_sessions_behave_like_ssh_in_every_shell() {
             "{shell}: {reserved_ssh:?}"
         );
         assert!(!reserved_ssh.stderr.contains("warning"), "{shell}: {reserved_ssh:?}");
-        let run_output = lab.stdout_of(r#"peermon run -- printf '%s|' 'a b' '' '$x' "it's!" '*' "$(printf 'a\n\\')""#);
+        let run_output = lab
+            .stdout_of(r#"peermon run --export minimal -- printf '%s|' 'a b' '' '$x' "it's!" '*' "$(printf 'a\n\\')""#);
         assert_eq!(run_output, "a b||$x|it's!|*|a\n\\|", "{shell}");
         wait_for_free_gpus(&lab, 3);
         assert!(plain_ssh.stdout.ends_with("node2|") && plain_ssh.code == Some(7), "{shell}: {plain_ssh:?}");
