@@ -128,6 +128,7 @@ fn crate_contains_only_expected_files() {
         "README.md",
         "SECURITY.md",
         "THIRD-PARTY-NOTICES",
+        "build.rs",
         "completions",
         "packaging",
         "src",
