@@ -180,6 +180,9 @@ fn launchers_reach_chosen_hosts_for_any_name() {
         assert_eq!(*written_as == ByAddress, is_mentioned && *written_as == ByAddress, "{name}: {warnings}");
     }
     assert!(warnings.contains("NodeName") && warnings.contains("--exclude"), "{warnings}");
+    if skip::unless_installed(&["/usr/bin/mpirun", "/usr/bin/mpiexec.hydra"]) {
+        return;
+    }
     let chosen: BTreeSet<String> = lab.iter().map(|host| host.address.to_string()).collect();
     for launcher in ["openmpi", "mpich"] {
         let names = read(&format!("went.{launcher}"));
