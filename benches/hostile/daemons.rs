@@ -24,8 +24,8 @@ const INTERVAL_SECONDS: f64 = 1.0;
 
 /// Returns a lab in which three daemons have converged. The fourth host runs no daemon and acts as the attacker.
 fn converged_lab() -> Option<Lab> {
-    if let Err(error) = Namespace::new() {
-        println!("skipped: cannot create a network namespace: {error}");
+    if let Err(error) = Namespace::check_privilege() {
+        println!("skipped: {error}");
         return None;
     }
     let mut lab = Lab::new(4);
@@ -230,8 +230,8 @@ pub fn forged_hosts(report: &mut Report, effort: Effort) {
 
 /// Kills and restarts one of 50 daemons every 200 ms for a minute.
 pub fn restarts(report: &mut Report, effort: Effort) {
-    if let Err(error) = Namespace::new() {
-        println!("skipped: cannot create a network namespace: {error}");
+    if let Err(error) = Namespace::check_privilege() {
+        println!("skipped: {error}");
         return;
     }
     let (count, duration) = effort.pick((20, SECOND * 15), (50, SECOND * 60));

@@ -87,8 +87,8 @@ const NAMED_MEASUREMENTS: [(&str, Measurement); 3] =
     [("wires", lookups::run), ("start", busy::cold_start), ("overload", busy::overload)];
 
 fn main() -> ExitCode {
-    if let Err(error) = Namespace::new() {
-        eprintln!("error: cannot create a network namespace: {error}");
+    if let Err(error) = Namespace::check_privilege() {
+        eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
     if env::args().any(|argument| argument == "churn") {

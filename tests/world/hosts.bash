@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Creates the hosts of a test lab: namespaces, bridges, accounts, sshds, fake metrics and daemons. It runs inside an
-# isolated machine (machine.rs), so nothing needs cleaning up. Each suite builds its own topology from these functions.
+# Creates the hosts of a test lab: namespaces, bridges, accounts, sshds, fake metrics and daemons. It runs in its own
+# namespaces (machine.rs, lab/harness), so nothing needs cleaning up. Each suite builds its topology from these functions.
 #
 # A host's files are in $LAB_DIR/HOST. A host without namespaces shares those of the script.
 set -eEu
@@ -48,13 +48,26 @@ run_on() {
     "${prefix[@]}" "${@:2}"
 }
 
-# create_bridge HOST BRIDGE ADDRESS: the fixed MAC address does not change when a port is added.
-create_bridge() { run_on "$1" sh -ec "ip link add $2 address 02:00:00:00:00:01 up type bridge; ip address add $3/24 dev $2"; }
+# add_address HOST INTERFACE ADDRESS[/PREFIX]: the default prefix is 24 bits. An IPv6 address is usable at once.
+add_address() {
+    local address=("$3")
+    [[ $3 == */* ]] || address=("$3/24")
+    [[ $3 != *:* ]] || address+=(nodad)
+    run_on "$1" ip address add dev "$2" "${address[@]}"
+}
 
-# connect_host HOST INTERFACE ADDRESS BRIDGE_HOST BRIDGE: the bridge's end of the link is named cableHOST.
+# create_bridge HOST BRIDGE [ADDRESS]: the fixed MAC address does not change when a port is added.
+create_bridge() {
+    run_on "$1" ip link add "$2" address 02:00:00:00:00:01 up type bridge mcast_snooping 0
+    [ $# = 2 ] || add_address "$@"
+}
+
+# connect_host HOST INTERFACE ADDRESS BRIDGE_HOST BRIDGE [MAC]: the bridge's end of the link is named cableHOST.
 connect_host() {
-    run_on "$4" ip link add "cable$1" up master "$5" type veth peer name "$2" netns "$(<"$LAB_DIR/$1/holder")"
-    run_on "$1" sh -ec "ip address add $3/24 dev $2; ip link set $2 up"
+    run_on "$4" ip link add "cable$1" up master "$5" type veth \
+        peer name "$2" ${6:+address "$6"} netns "$(<"$LAB_DIR/$1/holder")"
+    add_address "$1" "$2" "$3"
+    run_on "$1" ip link set "$2" up
 }
 
 # set_etc_hosts LINE...: replaces /etc/hosts, also for the hosts that are created later.

@@ -350,8 +350,8 @@ fn single_host_without_ipv4_joins_over_ipv6() {
         for host in lab.hosts() {
             host.write_config("machines.txt", &seeds);
         }
-        lab.add_nft_rule("iifname p0 ether type ip drop");
-        lab.add_nft_rule("oifname p0 ether type ip drop");
+        lab.add_nft_rule("iifname cable0 ether type ip drop");
+        lab.add_nft_rule("oifname cable0 ether type ip drop");
         let started = lab.start();
         lab.wait_until("the hosts converge", SECOND * 5, started, |lab| {
             lab.all_see_available(&[0, 1, 2])?;

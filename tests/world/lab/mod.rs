@@ -1,6 +1,6 @@
 //! Real daemons, each in its own network namespace.
 //!
-//! `harness` creates the hosts. It needs root or unprivileged user namespaces. Timeouts are three times the target
+//! `harness` drives the hosts. It needs root or unprivileged user namespaces. Timeouts are three times the target
 //! times. Measured times are printed, and appear when a test fails or with `--nocapture`.
 
 mod accounts;
@@ -50,8 +50,8 @@ pub fn in_lab(test: impl FnOnce()) {
             return skip::because(&format!("{tool} is not installed"));
         }
     }
-    match Namespace::new() {
-        Ok(_) => test(),
+    match Namespace::check_privilege() {
+        Ok(()) => test(),
         Err(reason) if env::var_os(INSIDE_NAMESPACE_VAR).is_some() => skip::because(&reason),
         Err(reason) => match Command::new("unshare").args(["-Urn", "true"]).output() {
             Ok(output) if output.status.success() => rerun_in_user_namespace(),

@@ -1,4 +1,4 @@
-//! Hosts on one machine, each in its own network namespace, joined by a bridge that can partition or drop traffic.
+//! Drives hosts that `hosts.bash` creates from Rust: their daemons, and a bridge that can partition or drop traffic.
 //!
 //! No cleanup is needed: the namespaces disappear with their file descriptors, and the daemons die with the thread
 //! that started them.
@@ -73,10 +73,14 @@ impl Lab {
     /// Creates `count` hosts with addresses of this family. No daemon is started.
     pub fn with_family(count: usize, family: AddressFamily) -> Self {
         let dir = tempfile::Builder::new().prefix("lab").tempdir().expect("a temporary directory can be created");
-        let bridge = Namespace::new().expect("namespaces can be created");
-        let hosts = (0..count).map(|index| Self::create_host(index, family, &dir)).collect();
+        let script = topology_script(count, family);
+        let (bridge, networks) = Namespace::from_hosts_script(&script, count, &dir.path().join("namespaces"));
+        let hosts = networks.into_iter().enumerate();
+        let hosts = hosts.map(|(index, network)| Self::create_host(index, family, network, &dir)).collect();
         let lab = Self { hosts, bridge, _dir: dir };
-        lab.connect(family);
+        if count > MAX_DYNAMIC_NEIGHBORS {
+            lab.add_static_neighbors();
+        }
         lab
     }
 
@@ -95,13 +99,8 @@ impl Lab {
         lab
     }
 
-    fn create_host(index: usize, family: AddressFamily, dir: &TempDir) -> Host {
+    fn create_host(index: usize, family: AddressFamily, network: Namespace, dir: &TempDir) -> Host {
         let number = u16::try_from(index + 1).expect("the host count fits in u16");
-        let network = Namespace::new().expect("namespaces can be created");
-        if family == AddressFamily::V4 {
-            // Avoid router and neighbor discovery, which would keep 50 hosts busy for a second.
-            network.within(|| fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1")).ok();
-        }
         let metrics = Metrics {
             load: f64::from(number) * 0.25,
             cores: 4 << (number % 4),
@@ -111,28 +110,15 @@ impl Lab {
         };
         let name = format!("host-{number}");
         let host_dir = dir.path().join(&name);
-        Host::new(name, host_address(number, family), network, host_dir, metrics)
+        Host::new(name, host_address(index, family), network, host_dir, metrics)
     }
 
-    fn connect(&self, family: AddressFamily) {
-        let mut commands = "link add br0 type bridge mcast_snooping 0\nlink set br0 up\n".to_owned();
-        for (index, host) in self.hosts.iter().enumerate() {
-            let (peer, mac) = (host.network.path(), mac_address(index));
-            writeln!(commands, "link add p{index} type veth peer name eth0 address {mac} netns {peer}").unwrap();
-            writeln!(commands, "link set p{index} master br0 up").unwrap();
-        }
-        self.bridge.ip(&commands);
+    fn add_static_neighbors(&self) {
         for host in &self.hosts {
-            let mut commands = "link set lo up\nlink set eth0 up\n".to_owned();
-            match family {
-                AddressFamily::V4 => writeln!(commands, "address add {}/16 dev eth0", host.address).unwrap(),
-                AddressFamily::V6 => writeln!(commands, "address add {}/64 dev eth0 nodad", host.address).unwrap(),
-            }
-            if self.hosts.len() > MAX_DYNAMIC_NEIGHBORS {
-                for (index, other) in self.hosts.iter().enumerate().filter(|(_, other)| other.name != host.name) {
-                    let (address, mac) = (other.address, mac_address(index));
-                    writeln!(commands, "neigh add {address} lladdr {mac} dev eth0 nud permanent").unwrap();
-                }
+            let mut commands = String::new();
+            for (index, other) in self.hosts.iter().enumerate().filter(|(_, other)| other.name != host.name) {
+                let (address, mac) = (other.address, mac_address(index));
+                writeln!(commands, "neigh add {address} lladdr {mac} dev eth0 nud permanent").unwrap();
             }
             host.network.ip(&commands);
         }
@@ -157,7 +143,7 @@ impl Lab {
     /// Sets the MTU of all links.
     pub fn set_mtu(&self, bytes: u32) {
         for (index, host) in self.hosts.iter().enumerate() {
-            self.bridge.ip(&format!("link set p{index} mtu {bytes}\n"));
+            self.bridge.ip(&format!("link set cable{index} mtu {bytes}\n"));
             host.network.ip(&format!("link set eth0 mtu {bytes}\n"));
         }
     }
@@ -204,7 +190,7 @@ impl Lab {
         for (number, group) in (1..).zip(groups) {
             writeln!(commands, "link add br{number} type bridge mcast_snooping 0\nlink set br{number} up").unwrap();
             for index in *group {
-                writeln!(commands, "link set p{index} master br{number}").unwrap();
+                writeln!(commands, "link set cable{index} master br{number}").unwrap();
             }
         }
         self.bridge.ip(&commands);
@@ -214,7 +200,7 @@ impl Lab {
     pub fn heal_partition(&self, groups: usize) {
         let mut commands = String::new();
         for index in 0..self.hosts.len() {
-            writeln!(commands, "link set p{index} master br0").unwrap();
+            writeln!(commands, "link set cable{index} master br0").unwrap();
         }
         for number in 1..=groups {
             writeln!(commands, "link del br{number}").unwrap();
@@ -254,7 +240,7 @@ impl Lab {
     pub fn traffic(&self) -> Vec<TrafficCounters> {
         let listing = self.bridge.within(|| fs::read_to_string("/proc/thread-self/net/dev")).unwrap();
         let received = |index: usize| {
-            let port = format!("p{index}:");
+            let port = format!("cable{index}:");
             let line = listing.lines().find_map(|line| line.trim_start().strip_prefix(&port))?;
             let mut counters = line.split_whitespace().map_while(|counter| counter.parse().ok());
             Some(TrafficCounters { bytes: counters.next()?, packets: counters.next()? })
@@ -378,7 +364,31 @@ pub fn key_file_text(seed: u8) -> String {
     new_key_file(&array::from_fn(byte))
 }
 
-fn host_address(number: u16, family: AddressFamily) -> IpAddr {
+/// Creates `count` hosts on the bridge `br0`, which is in the script's own namespace.
+fn topology_script(count: usize, family: AddressFamily) -> String {
+    let mut script = "create_bridge switch br0\n".to_owned();
+    for index in 0..count {
+        writeln!(script, "create_namespaces {index} host &").unwrap();
+    }
+    script.push_str("wait\n");
+    for index in 0..count {
+        let prefix_length = match family {
+            AddressFamily::V4 => {
+                // Avoid router and neighbor discovery, which would keep 50 hosts busy for a second.
+                let switch = "/proc/sys/net/ipv6/conf/all/disable_ipv6";
+                writeln!(script, "[ ! -w {switch} ] || run_on {index} sh -c 'echo 1 >{switch}'").unwrap();
+                16
+            }
+            AddressFamily::V6 => 64,
+        };
+        let (address, mac) = (host_address(index, family), mac_address(index));
+        writeln!(script, "connect_host {index} eth0 {address}/{prefix_length} switch br0 {mac}").unwrap();
+    }
+    script
+}
+
+fn host_address(index: usize, family: AddressFamily) -> IpAddr {
+    let number = u16::try_from(index + 1).expect("the host count fits in u16");
     match family {
         AddressFamily::V4 => {
             let [high, low] = number.to_be_bytes();
