@@ -15,6 +15,8 @@ mod checkup;
 mod claim;
 mod history;
 mod id_map;
+#[doc(hidden)]
+pub mod job;
 mod message;
 mod metadata;
 mod networks;
