@@ -6,6 +6,7 @@
 pub mod caller;
 mod find_daemon;
 pub mod frames;
+pub mod records;
 mod rendezvous;
 pub mod target;
 pub mod ticket;

@@ -1,0 +1,204 @@
+//! The contents of a record's files. Each is a JSON object with a `version`. Unknown keys are ignored, so adding one
+//! needs no new version.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::process::HostProcess;
+use crate::model::HostName;
+use crate::model::job::{JobId, JobState, Resources};
+use crate::os::clock;
+
+const FORMAT_VERSION: u64 = 1;
+
+/// What the user submitted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct JobRecord {
+    pub id: JobId,
+    /// The value of `--name`, or empty.
+    pub name: String,
+    /// The kernel's name for the submitting host.
+    pub origin: String,
+    /// Unix time, in seconds.
+    pub submitted_at: u64,
+    pub resources: Resources,
+    pub host_count: u16,
+    pub time_limit_seconds: Option<u32>,
+    /// For display only.
+    pub command: Vec<String>,
+    /// An absolute path on the host of the job's [`Start::owner`].
+    #[serde(with = "os_text")]
+    pub log: PathBuf,
+    pub ssh: SshArgs,
+}
+
+/// The job's `-l`, `-o` and `-F`, which later logins to its host need too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "StoredSshArgs", into = "StoredSshArgs")]
+pub(crate) struct SshArgs {
+    pub login: Option<OsString>,
+    pub options: Vec<OsString>,
+    /// An absolute path.
+    pub config: Option<OsString>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredSshArgs {
+    login: Option<OsText>,
+    options: Vec<OsText>,
+    config: Option<OsText>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OsText(#[serde(with = "os_text")] OsString);
+
+impl From<StoredSshArgs> for SshArgs {
+    fn from(StoredSshArgs { login, options, config }: StoredSshArgs) -> Self {
+        let inner = |OsText(text)| text;
+        Self { login: login.map(inner), options: options.into_iter().map(inner).collect(), config: config.map(inner) }
+    }
+}
+
+impl From<SshArgs> for StoredSshArgs {
+    fn from(SshArgs { login, options, config }: SshArgs) -> Self {
+        let options = options.into_iter().map(OsText).collect();
+        Self { login: login.map(OsText), options, config: config.map(OsText) }
+    }
+}
+
+/// Where and when a job started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Start {
+    /// Unix time, in seconds.
+    pub at: u64,
+    #[serde(with = "host_names")]
+    pub hosts: Vec<HostName>,
+    /// The process that writes the log and the [`End`]: the supervisor or, for several hosts, the coordinator on the
+    /// submitting host.
+    pub owner: HostProcess,
+}
+
+/// How a job ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct End {
+    /// Unix time, in seconds.
+    pub at: u64,
+    pub state: JobState,
+    pub exit_code: Option<i32>,
+    /// An explanation for the user.
+    pub message: Option<String>,
+}
+
+impl End {
+    pub fn now(state: JobState, exit_code: Option<i32>, message: Option<String>) -> Self {
+        Self { at: clock::wall_seconds(), state, exit_code, message }
+    }
+
+    pub(super) fn is_final(&self) -> bool {
+        !matches!(self.state, JobState::Waiting | JobState::Running | JobState::Stalled)
+    }
+}
+
+/// How far a job has got, according to its files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Waiting,
+    Started(Start),
+    Ended(Option<Start>, End),
+}
+
+/// The contents of `start.json`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", tag = "event")]
+pub(super) enum Decision {
+    Started(Start),
+    Ended(End),
+}
+
+/// Why a record cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error("the job has no record")]
+    Missing,
+    #[error("{} is damaged ({reason})", path.display())]
+    Damaged { path: PathBuf, reason: String },
+    #[error("{} was written by a newer peermon (format {version})", path.display())]
+    Newer { path: PathBuf, version: u64 },
+    #[error("cannot read {}: {error}", path.display())]
+    Io { path: PathBuf, error: io::Error },
+}
+
+pub(super) fn encode(contents: &impl Serialize) -> io::Result<String> {
+    #[derive(Serialize)]
+    struct Versioned<T> {
+        version: u64,
+        #[serde(flatten)]
+        contents: T,
+    }
+    Ok(serde_json::to_string_pretty(&Versioned { version: FORMAT_VERSION, contents })? + "\n")
+}
+
+pub(super) fn decode<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, RecordError> {
+    #[derive(Deserialize)]
+    struct Header {
+        version: std::num::NonZeroU64,
+    }
+    let damaged = |error: serde_json::Error| RecordError::Damaged { path: path.to_owned(), reason: error.to_string() };
+    match serde_json::from_str::<Header>(text).map_err(damaged)?.version.get() {
+        FORMAT_VERSION => serde_json::from_str(text).map_err(damaged),
+        version => Err(RecordError::Newer { path: path.to_owned(), version }),
+    }
+}
+
+/// A path or an argument: a string, or an array of bytes if it is not UTF-8.
+mod os_text {
+    use std::ffi::{OsStr, OsString};
+    use std::os::unix::ffi::{OsStrExt, OsStringExt};
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged, expecting = "expected a string or an array of bytes")]
+    enum Stored {
+        Text(String),
+        Bytes(Vec<u8>),
+    }
+
+    pub fn serialize<S: Serializer>(value: &impl AsRef<OsStr>, serializer: S) -> Result<S::Ok, S::Error> {
+        let bytes = value.as_ref().as_bytes().to_vec();
+        String::from_utf8(bytes)
+            .map_or_else(|error| Stored::Bytes(error.into_bytes()), Stored::Text)
+            .serialize(serializer)
+    }
+
+    pub fn deserialize<'de, T: From<OsString>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+        Ok(T::from(match Stored::deserialize(deserializer)? {
+            Stored::Text(text) => text.into(),
+            Stored::Bytes(bytes) => OsString::from_vec(bytes),
+        }))
+    }
+}
+
+/// At least one host name.
+mod host_names {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::HostName;
+
+    pub fn serialize<S: Serializer>(names: &[HostName], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(names.iter().map(HostName::as_str))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<HostName>, D::Error> {
+        let names = Vec::<String>::deserialize(deserializer)?;
+        if names.is_empty() {
+            return Err(D::Error::invalid_length(0, &"at least one host"));
+        }
+        names.iter().map(|name| name.parse().map_err(D::Error::custom)).collect()
+    }
+}

@@ -1,0 +1,22 @@
+//! The records of a user's detached jobs, in `~/.local/state/peermon/jobs`.
+//!
+//! Each job has a private directory that is named after its id:
+//!
+//! | File | Contents |
+//! | --- | --- |
+//! | `job.json` | the [`JobRecord`], which never changes |
+//! | `start.json` | the [`Start`], or the [`End`] of a job that never started |
+//! | `end.json` | the [`End`] of a job that started |
+//!
+//! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
+//! the name exists. Whoever creates `start.json` therefore decides, once, whether the job starts.
+
+mod format;
+mod process;
+mod store;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub(crate) use format::{End, JobRecord, Progress, RecordError, SshArgs, Start};
+pub(crate) use process::{HostProcess, this_host};
+pub(crate) use store::{Store, StoredJob};

@@ -1,0 +1,221 @@
+//! Creates, reads and removes records.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::format::{Decision, End, JobRecord, Progress, RecordError, Start, decode, encode};
+use crate::config::Environment;
+use crate::model::job::{JobId, JobState};
+use crate::os::fs::{atomic_file, text_file};
+use crate::os::{clock, entropy};
+
+const JOB_FILE: &str = "job.json";
+const START_FILE: &str = "start.json";
+const END_FILE: &str = "end.json";
+
+/// How long a record outlives its job.
+const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
+
+/// Starts the name of a record that is being created or removed.
+const SCRATCH_PREFIX: &str = ".scratch-";
+
+/// A scratch directory of this age was left by a process that died.
+const SCRATCH_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// On NFS every file costs a round trip, so up to this many threads read, each at least this many records.
+const READER_THREADS_MAX: usize = 8;
+const RECORDS_PER_THREAD_MIN: usize = 32;
+
+/// The directory of a user's records.
+#[derive(Clone, Debug)]
+pub(crate) struct Store(PathBuf);
+
+/// Everything that a record says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StoredJob {
+    pub record: JobRecord,
+    pub progress: Progress,
+}
+
+impl Store {
+    /// Locates the current user's store. The first record creates the directory.
+    pub fn open(environment: &Environment) -> io::Result<Self> {
+        let state = environment.state_folder.as_ref().ok_or_else(|| io::Error::other("no home directory is known"))?;
+        Ok(Self::at(state.join("peermon/jobs")))
+    }
+
+    pub fn at(path: PathBuf) -> Self {
+        Self(path)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    pub fn dir(&self, id: JobId) -> PathBuf {
+        self.0.join(id.to_string())
+    }
+
+    /// Adds a record, atomically and durably. A failure, such as a full disk or an id in use, leaves nothing behind.
+    pub fn create(&self, record: &JobRecord, start: Option<&Start>) -> io::Result<()> {
+        let scratch = self.scratch_path();
+        DirBuilder::new().recursive(true).mode(0o700).create(&scratch)?;
+        let write = || {
+            create_file(&scratch.join(JOB_FILE), record)?;
+            if let Some(start) = start {
+                create_file(&scratch.join(START_FILE), &Decision::Started(start.clone()))?;
+            }
+            fs::rename(&scratch, self.dir(record.id))
+        };
+        write().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
+        // Some file systems cannot sync a directory.
+        let _ = File::open(&self.0).and_then(|dir| dir.sync_all());
+        Ok(())
+    }
+
+    pub fn read(&self, id: JobId) -> Result<JobRecord, RecordError> {
+        let path = self.dir(id).join(JOB_FILE);
+        let reason = match read_file::<JobRecord>(&path)? {
+            Some(record) if record.id == id => return Ok(record),
+            Some(record) => format!("it describes job {}", record.id),
+            None if self.dir(id).exists() => "the file is missing".to_owned(),
+            None => return Err(RecordError::Missing),
+        };
+        Err(RecordError::Damaged { path, reason })
+    }
+
+    pub fn progress(&self, id: JobId) -> Result<Progress, RecordError> {
+        let (start_path, end_path) = (self.dir(id).join(START_FILE), self.dir(id).join(END_FILE));
+        let (start, end, path) = match read_file(&start_path)? {
+            None if self.dir(id).exists() => return Ok(Progress::Waiting),
+            None => return Err(RecordError::Missing),
+            Some(Decision::Ended(end)) => (None, end, start_path),
+            Some(Decision::Started(start)) => match read_file::<End>(&end_path)? {
+                None => return Ok(Progress::Started(start)),
+                Some(end) => (Some(start), end, end_path),
+            },
+        };
+        if !end.is_final() {
+            return Err(RecordError::Damaged { path, reason: format!("a job cannot end as {}", end.state.name()) });
+        }
+        Ok(Progress::Ended(start, end))
+    }
+
+    pub fn load(&self, id: JobId) -> Result<StoredJob, RecordError> {
+        Ok(StoredJob { record: self.read(id)?, progress: self.progress(id)? })
+    }
+
+    /// Reads every record, in the order of the ids. Other names in the directory are ignored.
+    pub fn load_all(&self) -> io::Result<Vec<(JobId, Result<StoredJob, RecordError>)>> {
+        let mut ids: Vec<JobId> = self
+            .entry_names()?
+            .iter()
+            .filter_map(|name| name.parse().ok().filter(|id: &JobId| id.to_string() == *name))
+            .collect();
+        ids.sort_unstable();
+        let share = ids.len().div_ceil(READER_THREADS_MAX).max(RECORDS_PER_THREAD_MIN);
+        let load = |ids: &[JobId]| ids.iter().map(|id| (*id, self.load(*id))).collect::<Vec<_>>();
+        thread::scope(|scope| {
+            let readers = ids.chunks(share).map(|ids| thread::Builder::new().spawn_scoped(scope, move || load(ids)));
+            let readers = readers.collect::<io::Result<Vec<_>>>()?;
+            let jobs = readers.into_iter().flat_map(|reader| reader.join().expect("a panic ends the process"));
+            Ok(jobs.filter(|(_, job)| !matches!(job, Err(RecordError::Missing))).collect())
+        })
+    }
+
+    /// Permits the job to start. Returns false if it has already started or ended.
+    pub fn start(&self, id: JobId, start: &Start) -> io::Result<bool> {
+        create_file(&self.dir(id).join(START_FILE), &Decision::Started(start.clone()))
+    }
+
+    /// Prevents the job from ever starting. Returns false if it has already started or ended.
+    pub fn end_before_start(&self, id: JobId, end: &End) -> io::Result<bool> {
+        create_file(&self.dir(id).join(START_FILE), &Decision::Ended(end.clone()))
+    }
+
+    /// Records the end of a job that has started. The first end stays, unless it is `lost`, which may be an inference.
+    pub fn end(&self, id: JobId, end: &End) -> io::Result<()> {
+        let path = self.dir(id).join(END_FILE);
+        let is_lost = |end: &End| end.state == JobState::Lost;
+        if !create_file(&path, end)?
+            && !is_lost(end)
+            && read_file(&path).ok().flatten().is_some_and(|old| is_lost(&old))
+        {
+            atomic_file::replace_secret(&path, &encode(end)?, None)?;
+        }
+        Ok(())
+    }
+
+    /// Removes a record, atomically for readers.
+    pub fn remove(&self, id: JobId) -> io::Result<()> {
+        let scratch = self.scratch_path();
+        fs::rename(self.dir(id), &scratch)?;
+        fs::remove_dir_all(scratch)
+    }
+
+    /// Removes expired records without reading the recent ones. Failures are ignored: the next call tries again.
+    pub fn prune(&self) {
+        let names = self.entry_names().unwrap_or_default();
+        let is_old = |name: &&String| is_older_than(&self.0.join(name), Duration::from_secs(RETENTION_SECONDS));
+        for job in names.iter().filter(is_old).flat_map(|name| name.parse()).flat_map(|id| self.load(id)) {
+            self.remove_if_expired(&job);
+        }
+        for path in names.iter().filter(|name| name.starts_with(SCRATCH_PREFIX)).map(|name| self.0.join(name)) {
+            if is_older_than(&path, SCRATCH_AGE_MAX) {
+                let _ = fs::remove_dir_all(path);
+            }
+        }
+    }
+
+    /// Removes the record if the job ended 30 days ago, and returns whether it did. A log is never removed.
+    pub fn remove_if_expired(&self, StoredJob { record, progress }: &StoredJob) -> bool {
+        matches!(progress, Progress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) >= RETENTION_SECONDS)
+            && !record.log.starts_with(self.dir(record.id))
+            && self.remove(record.id).is_ok()
+    }
+
+    fn entry_names(&self) -> io::Result<Vec<String>> {
+        match fs::read_dir(&self.0) {
+            Ok(entries) => entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn scratch_path(&self) -> PathBuf {
+        self.0.join(format!("{SCRATCH_PREFIX}{:016x}", entropy::random_u64()))
+    }
+}
+
+fn is_older_than(path: &Path, age: Duration) -> bool {
+    let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
+    modified.is_ok_and(|time| time.elapsed().is_ok_and(|elapsed| elapsed >= age))
+}
+
+/// Returns false if the file exists with other contents. On NFS, a retransmitted link(2) fails although it took effect.
+fn create_file(path: &Path, contents: &impl Serialize) -> io::Result<bool> {
+    let text = encode(contents)?;
+    match atomic_file::create_secret_file(path, &text, None) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            Ok(fs::read(path).is_ok_and(|old| old == text.as_bytes()))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns `None` if the file does not exist.
+fn read_file<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RecordError> {
+    match text_file::read(path) {
+        Ok(text) => decode(&text, path).map(Some),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(RecordError::Io { path: path.to_owned(), error }),
+    }
+}
