@@ -10,6 +10,7 @@
 //! ```
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use super::args::{ChooseArgs, ClientArgs};
 use super::console::Console;
@@ -143,6 +144,14 @@ impl HostQuery {
     /// The ranking policy.
     pub fn policy(&self) -> &Policy {
         &self.criteria.policy
+    }
+
+    /// Feeds `hasher` everything that decides which hosts are eligible.
+    pub fn hash_constraints(&self, hasher: &mut impl Hasher) {
+        let SelectionCriteria { filters, exclude, max_age, .. } = &self.criteria;
+        filters.iter().for_each(|filter| filter.text().hash(hasher));
+        exclude.iter().for_each(|pattern| pattern.to_string().hash(hasher));
+        (max_age, self.flags.exclude_self, self.min.map(|Count(min)| min)).hash(hasher);
     }
 
     /// `--strict`

@@ -1,7 +1,8 @@
 //! The requests that a reservation's holder sends, and the one that supplies its GPU processes.
 
 use super::{Client, ClientError};
-use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest};
+use crate::model::job::HeldJob;
+use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest};
 use crate::wire::client::{Reply, Request};
 
 /// How released daemons begin the refusal of an unknown request type: up to 11a464b, and from 3373d26. A refusal has no
@@ -13,6 +14,18 @@ impl Client {
     pub(crate) fn hold(&mut self, hold: HoldReservationRequest) -> Result<HoldReservationAnswer, ClientError> {
         match self.exchange(&Request::Hold(hold))? {
             Reply::Held(answer) => Ok(answer),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    /// Like [`Client::hold`], for a job that may have no GPUs. Also returns the host's `max_job_time` in seconds.
+    pub(crate) fn hold_job(
+        &mut self,
+        hold: HoldReservationRequest,
+        job: HeldJob,
+    ) -> Result<(HoldReservationAnswer, Option<u32>), ClientError> {
+        match self.exchange(&Request::Queue(QueueRequest::Hold(hold, job)))? {
+            Reply::Queue(QueueReply::Held(answer, max_job_time)) => Ok((answer, max_job_time)),
             other => Err(self.unexpected_reply(other)),
         }
     }

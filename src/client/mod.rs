@@ -19,6 +19,7 @@ mod aliases;
 mod discover;
 mod holding;
 pub(crate) mod notifications;
+mod queue;
 
 use std::io;
 use std::time::Duration;
@@ -263,6 +264,7 @@ impl Client {
             | Reply::Ack
             | Reply::Claimed(_)
             | Reply::Held(_)
+            | Reply::Queue(_)
             | Reply::GpuProcesses(_)
             | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),
         }

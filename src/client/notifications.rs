@@ -51,6 +51,12 @@ impl Subscription {
         }
     }
 
+    /// Subscribes to changes in the turns of this process's jobs. The daemon passes over a process that does not subscribe
+    /// again when the subscription ends.
+    pub fn open_turns(daemon: &DaemonSelector, environment: &Environment) -> Result<Self, ClientError> {
+        Self::open(daemon, environment, SubscriptionTopic::Queue(super::queue::process_token()))
+    }
+
     /// Returns whether an event arrived within `timeout`. After an error, subscribe again.
     pub fn wait(&mut self, timeout: Duration) -> Result<bool, ClientError> {
         let mut frame = encode_reply(&Reply::Ack);

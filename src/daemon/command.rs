@@ -9,7 +9,7 @@ use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
-use crate::model::reservation::{HoldReservationRequest, SubscriptionTopic};
+use crate::model::reservation::{HoldReservationRequest, QueueRequest, SubscriptionTopic};
 use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
 use crate::scheduler::placement::pending::ClientProcess;
 use crate::wire::client::Reply;
@@ -44,11 +44,12 @@ pub(super) struct ReloadedConfig {
     pub keyring: Keyring,
 }
 
-/// What a client asks of the ledger or the forwarder.
-#[derive(Clone, Copy, Debug)]
+/// What a client asks of the ledger, the forwarder or the local queue.
+#[derive(Clone, Debug)]
 pub(super) enum ReservationOperation {
     Claim(NodeId, Claim),
     Hold(HoldReservationRequest),
+    Queue(QueueRequest),
     Release(u64),
     Subscribe(SubscriptionTopic),
 }

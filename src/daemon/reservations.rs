@@ -1,9 +1,10 @@
 //! Connects reservations to local clients. The core thread owns the ledger; the client thread calls it through a channel.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+pub(super) mod user_names;
+
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
-use std::{io, thread};
 
 use crossbeam::channel::{self, Receiver};
 
@@ -12,13 +13,17 @@ use super::command::{CoreCommand, ReservationCall, ReservationOperation};
 use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
-use crate::model::Timestamp;
-use crate::model::reservation::{HoldReservationAnswer, SubscriptionTopic};
+use crate::model::job::{AnswerDetails, WAITING_JOBS_PER_USER_MAX};
+use crate::model::reservation::{HoldReservationAnswer, QueueReply, QueueRequest, SubscriptionTopic};
+use crate::model::{NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::process::processes;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
+use crate::scheduler::reservation::endpoint::ReservationEndpoint;
 use crate::scheduler::reservation::ledger::ReservationOwner;
+use crate::scheduler::reservation::local_queue::{QueueClient, QueueFull, QueueTime};
 use crate::wire::client::Reply;
+use user_names::UserNames;
 
 /// A core thread that takes longer to answer is stalled.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,8 +34,8 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Minimum time between runs of the timers while nothing is reserved or claimed.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Number of user names cached.
-const CACHED_USER_NAMES_MAX: usize = 256;
+/// Period of the checks for dead and stopped processes in the local queue.
+const QUEUE_TICK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Creates the two ends.
 pub(super) fn create_service_and_handle(
@@ -42,6 +47,7 @@ pub(super) fn create_service_and_handle(
         names: UserNames::default(),
         last_reported_state: Default::default(),
         next_idle_tick: clock::now(),
+        next_queue_tick: clock::now(),
         next_report: clock::now(),
         is_report_due: false,
     };
@@ -87,6 +93,7 @@ pub(super) struct ReservationService {
     /// The reserved GPUs in the last report, those of them that had a user name, and the number of waiters.
     last_reported_state: ((u32, u32), usize),
     next_idle_tick: Timestamp,
+    next_queue_tick: Timestamp,
     next_report: Timestamp,
     is_report_due: bool,
 }
@@ -106,6 +113,11 @@ impl ReservationService {
                 let name = shares_user_names.then(|| self.names.get(uid)).flatten();
                 Reply::Held(endpoint.ledger.hold(now, hold, ReservationOwner { uid, pid, name }))
             }
+            ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
+            ReservationOperation::Subscribe(SubscriptionTopic::Queue(token)) => {
+                endpoint.queue.record_activity(queue_time(), QueueClient { uid, token, pid });
+                Reply::Ack
+            }
             ReservationOperation::Release(request) => {
                 endpoint.ledger.release_reservation(now, request, uid);
                 Reply::Ack
@@ -121,6 +133,39 @@ impl ReservationService {
         let _ = call.reply.send(reply);
     }
 
+    fn answer_queue_request(
+        &mut self,
+        endpoint: &mut ReservationEndpoint,
+        local_id: NodeId,
+        uid: u32,
+        pid: Option<u32>,
+        request: QueueRequest,
+    ) -> Reply {
+        let (time, client) = (queue_time(), |token| QueueClient { uid, token, pid });
+        let full = |QueueFull| QueueReply::Full(WAITING_JOBS_PER_USER_MAX as u32);
+        let reply = match request {
+            QueueRequest::Enqueue(token, jobs) => endpoint.queue.enqueue(time, client(token), jobs).err().map(full),
+            QueueRequest::Dequeue(token, ids) => {
+                endpoint.queue.dequeue(time, client(token), &ids);
+                None
+            }
+            QueueRequest::Turns(token) => Some(QueueReply::Turns(endpoint.queue.turns(time, client(token)))),
+            QueueRequest::Wait(token, job, status) => Some(
+                endpoint.queue.report_waiting(time, client(token), job, status).map_or_else(full, QueueReply::Position),
+            ),
+            QueueRequest::Claim(host, claim, ..) => Some(QueueReply::Claimed(
+                endpoint.claim(time.now, local_id, host, claim, pid),
+                AnswerDetails::default(),
+            )),
+            QueueRequest::Hold(hold, _) => Some(QueueReply::Held(
+                endpoint.ledger.hold(time.now, hold, ReservationOwner { uid, pid, name: None }),
+                None,
+            )),
+        };
+        endpoint.queue.resolve_names(|uid| self.names.get(uid));
+        reply.map_or(Reply::Ack, Reply::Queue)
+    }
+
     /// Runs timers, sends messages and events, and reports changed reservations to other hosts.
     pub fn run(&mut self, transport: &mut Transport) {
         let now = clock::now();
@@ -129,6 +174,13 @@ impl ReservationService {
         if is_due {
             self.next_idle_tick = now.after(IDLE_TICK_INTERVAL);
             transport.membership.update_reservations(now, |endpoint| endpoint.tick(now, processes::is_alive));
+        }
+        if self.next_queue_tick <= now && !transport.membership.reservations().queue.is_idle() {
+            self.next_queue_tick = now.after(QUEUE_TICK_INTERVAL);
+            transport.membership.update_reservations(now, |endpoint| {
+                endpoint.queue.tick(queue_time(), processes::is_alive);
+                endpoint.queue.resolve_names(|uid| self.names.get(uid));
+            });
         }
         transport.run_membership_actions();
         if transport.membership.reservations().has_events() {
@@ -160,45 +212,12 @@ impl ReservationService {
             .reservations()
             .next_tick_deadline()
             .into_iter()
+            .chain((!transport.membership.reservations().queue.is_idle()).then_some(self.next_queue_tick))
             .chain(self.is_report_due.then_some(self.next_report))
             .min()
     }
 }
 
-/// A cache of user names.
-#[derive(Debug, Default)]
-struct UserNames(BTreeMap<u32, Arc<OnceLock<String>>>);
-
-impl UserNames {
-    /// Looks the name up on another thread, because a name service can hang. The holder's next renewal finds the result.
-    fn get(&mut self, uid: u32) -> Option<String> {
-        if self.0.len() >= CACHED_USER_NAMES_MAX && !self.0.contains_key(&uid) {
-            // Start afresh: with one eviction at a time, two active users could keep displacing each other.
-            self.0.clear();
-        }
-        let name = self.0.entry(uid).or_insert_with(|| {
-            let name = Arc::new(OnceLock::new());
-            let result = Arc::clone(&name);
-            let _ =
-                thread::Builder::new().name("names".to_owned()).spawn(move || result.set(processes::user_name(uid)));
-            name
-        });
-        name.get().cloned()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn user_name_cache_accepts_new_users_when_full() {
-        let entry = |uid| (uid, Arc::new(OnceLock::from("ada".to_owned())));
-        let mut names = UserNames((10..).take(CACHED_USER_NAMES_MAX).map(entry).collect());
-        assert_eq!(names.get(10).as_deref(), Some("ada"));
-        for uid in [0, 1] {
-            names.get(uid);
-        }
-        assert!(names.0.contains_key(&0) && names.0.contains_key(&1) && names.0.len() <= CACHED_USER_NAMES_MAX);
-    }
+fn queue_time() -> QueueTime {
+    QueueTime { now: clock::now(), unix_micros: clock::unix_micros() }
 }

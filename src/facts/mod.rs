@@ -29,6 +29,7 @@ mod problems;
 #[cfg(test)]
 mod proptests;
 pub mod recent_load;
+mod scheduling;
 mod software;
 mod space;
 mod uptime;
@@ -57,6 +58,7 @@ pub use isolation::{is_isolated, mark_isolated};
 pub use placements::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs};
 pub use pressure::Pressure;
 pub use problems::{Problem, Severity, disk_check_name};
+pub use scheduling::{QueueState, SchedulingPolicy};
 pub use space::{
     DIR_NAME_LEN_MAX, DIRS_MAX, DiskSpace, TMP_DIR_NAME, free_bytes_in_dir, from_host as disk_space_of,
     is_valid_dir_name,
@@ -95,6 +97,8 @@ pub const FACTS: &[Fact] = &[
     gpus::DURATIONS_FACT,
     gpus::USERS_FACT,
     gpus::DRIVER_MEMORY_FACT,
+    scheduling::POLICY_FACT,
+    scheduling::QUEUE_STATE_FACT,
     physical_cores::PHYSICAL_CORES_FACT,
     drain::DETAILS_FACT,
     custom::ORIGINAL_TEXT_FACT,

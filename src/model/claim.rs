@@ -1,5 +1,7 @@
 //! Requests to reserve GPUs or a job slot on a host.
 
+use super::job::{JobId, WaitReason};
+
 /// A reservation request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
@@ -36,4 +38,70 @@ pub enum ClaimAnswer {
     NotNow(u32),
     /// The host made no reservation; the client may use whatever is free.
     Open,
+}
+
+/// What a waiter wants from one host, besides a grant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClaimIntent {
+    /// The host should set resources aside for the request.
+    pub set_aside: bool,
+    /// The host should only report whether it would grant the request.
+    pub is_probe: bool,
+}
+
+/// The job behind a [`Claim`]. Only hosts that advertise fair queueing receive it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimDetails {
+    /// The user's name on the submitting host.
+    pub user: String,
+    /// The job.
+    pub job: JobId,
+    /// `--cpus`, or zero.
+    pub cpus: u16,
+    /// `--memory`, or zero.
+    pub memory_mib: u32,
+    /// `--mem-free`, or zero.
+    pub min_free_memory_mib: u32,
+    /// The number of hosts that the job needs.
+    pub hosts: u16,
+    /// `--time`
+    pub time_limit_seconds: Option<u32>,
+    /// When the job was submitted, by the submitting host's clock. It orders a user's requests.
+    pub submitted_unix_micros: u64,
+    /// When the job first got its turn, by the same clock. It orders requests for several hosts.
+    pub turn_unix_seconds: u64,
+    /// The number of further requests that wait behind this one on the submitting host.
+    pub followers: u32,
+    /// What the waiter wants from this host.
+    pub intent: ClaimIntent,
+}
+
+/// What a host adds to its answer to a [`DetailedClaim`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AnswerDetails {
+    /// Why nothing was granted.
+    pub reason: Option<WaitReason>,
+    /// How far the host is from granting the request; zero if it would grant a probe. `None` if it sets nothing aside for
+    /// the request.
+    pub shortfall: Option<u16>,
+}
+
+/// A claim with its job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DetailedClaim {
+    /// The GPUs or the job slot.
+    pub claim: Claim,
+    /// The job.
+    pub details: ClaimDetails,
+}
+
+/// A host's reply to a [`DetailedClaim`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DetailedAnswer {
+    /// The request number of the claim.
+    pub request: u64,
+    /// The outcome.
+    pub answer: ClaimAnswer,
+    /// The reason for a refusal.
+    pub details: AnswerDetails,
 }

@@ -5,17 +5,18 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::claim::{AnswerDetails, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim};
 use super::node::HostName;
 use super::serde_adapters::is_unprintable;
 
 /// The longest label of a job.
 pub const JOB_LABEL_BYTES_MAX: usize = 48;
 
-/// The longest user name in a claim, as in utmp. Longer names are cut.
-pub const USER_NAME_BYTES_MAX: usize = 32;
+/// The longest user name in a claim, with room for a domain. Longer names are cut.
+pub const USER_NAME_BYTES_MAX: usize = 64;
 
-/// The most jobs that one user may have waiting on one submitting host.
-pub const WAITING_JOBS_PER_USER_MAX: usize = 10_000;
+/// The most jobs that one user may have waiting on one submitting host: a full queue of detached jobs, and room for others.
+pub const WAITING_JOBS_PER_USER_MAX: usize = 12_000;
 
 /// The base-32 alphabet of RFC 4648, which has no digits that look like letters.
 const ID_ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
@@ -302,6 +303,8 @@ pub struct JobList {
     pub older_hosts: Vec<HostName>,
     /// Whether a host hid the names of other users.
     pub hides_names: bool,
+    /// The number of further jobs that did not fit in the list.
+    pub omitted_jobs: u32,
 }
 
 #[cfg(test)]

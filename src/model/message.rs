@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::claim::{Claim, ClaimAnswer};
+use super::claim::{Claim, ClaimAnswer, DetailedAnswer, DetailedClaim};
 use super::history::BackfillMessage;
 use super::node::{NodeId, PublicKey, SessionId, Version};
 use super::record::Record;
@@ -144,6 +144,10 @@ pub enum Message {
     },
     /// History backfill.
     Past(BackfillMessage),
+    /// Requests to reserve resources for jobs. Sent only to hosts that advertise fair queueing.
+    DetailedClaims(Vec<DetailedClaim>),
+    /// The reply to [`Message::DetailedClaims`].
+    DetailedAnswers(Vec<DetailedAnswer>),
 }
 
 impl Message {
@@ -161,8 +165,13 @@ impl Message {
                 if matches!(record.value, Record::Card(_)) { size_of::<super::metadata::HostMetadata>() } else { 0 };
             size_of::<Aged<Record>>() + boxed_size + record.value.wire_bytes()
         };
-        let backfill_size = if let Self::Past(backfill) = self { backfill.as_bytes().len() } else { 0 };
-        size_of::<Self>() + backfill_size + self.records().iter().map(record_size).sum::<usize>()
+        let payload_size = match self {
+            Self::Past(backfill) => backfill.as_bytes().len(),
+            Self::DetailedClaims(claims) => size_of_val(claims.as_slice()),
+            Self::DetailedAnswers(answers) => size_of_val(answers.as_slice()),
+            _ => 0,
+        };
+        size_of::<Self>() + payload_size + self.records().iter().map(record_size).sum::<usize>()
     }
 
     /// Returns the records that the message carries, if any.
@@ -184,7 +193,9 @@ impl Message {
             | Self::Answer { .. }
             | Self::YourVersion { .. }
             | Self::Claim(_)
+            | Self::DetailedClaims(_)
             | Self::Claimed { .. }
+            | Self::DetailedAnswers(_)
             | Self::Past(_) => &[],
         }
     }
@@ -207,7 +218,9 @@ impl Message {
             | Self::Answer { .. }
             | Self::YourVersion { .. }
             | Self::Claim(_)
+            | Self::DetailedClaims(_)
             | Self::Claimed { .. }
+            | Self::DetailedAnswers(_)
             | Self::Past(_) => None,
         }
     }
@@ -234,6 +247,7 @@ impl Message {
             | Self::Pong { .. }
             | Self::Answer { .. }
             | Self::Claimed { .. }
+            | Self::DetailedAnswers(_)
             | Self::Past(BackfillMessage::Told(_)) => true,
             Self::Handover { .. }
             | Self::Bundle { .. }
@@ -245,6 +259,7 @@ impl Message {
             | Self::Inquire(_)
             | Self::YourVersion { .. }
             | Self::Claim(_)
+            | Self::DetailedClaims(_)
             | Self::Past(BackfillMessage::Asked(_)) => false,
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! Older daemons reject unknown datagrams, so the flags use bits that those daemons forward unchanged.
 
-use crate::model::NodeId;
+use crate::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobId, JobRequest, WaitReason};
+use crate::model::{Claim, ClaimAnswer, NodeId};
 
 /// The most GPU processes in one request, which must fit in 4 KiB.
 pub const GPU_PROCESSES_MAX: usize = 256;
@@ -120,4 +121,65 @@ pub enum SubscriptionTopic {
     Sample,
     /// A host can now satisfy this waiter.
     Waiter(u32),
+    /// A request of this process has gained or lost its turn.
+    Queue(ProcessToken),
+}
+
+/// A random number that identifies a client process across its connections, also where the daemon cannot see its pid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProcessToken(pub u64);
+
+/// The most jobs in one [`QueueRequest::Enqueue`] or [`QueueRequest::Dequeue`], which must fit in 4 KiB.
+pub const JOBS_PER_REQUEST_MAX: usize = 40;
+
+/// What a waiting command reports about its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitStatus {
+    /// When the request was made. Unlike its age in seconds, this keeps the order across a restart of the daemon.
+    pub submitted_unix_micros: u64,
+    /// Why the last round failed.
+    pub reason: Option<WaitReason>,
+    /// Whether it has long been avoiding hosts that similar requests may be able to use.
+    pub is_stuck: bool,
+}
+
+/// The place of a request in the queue of its submitting host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueuePosition {
+    /// Whether it may send claims.
+    pub has_turn: bool,
+    /// The number of earlier requests of the same user.
+    pub ahead: u32,
+}
+
+/// A client request that concerns a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum QueueRequest {
+    /// Registers waiting jobs. Those that are already registered keep their places.
+    Enqueue(ProcessToken, Vec<JobRequest>),
+    /// Withdraws this process's registration of the jobs.
+    Dequeue(ProcessToken, Vec<JobId>),
+    /// Lists this process's jobs that have their turn.
+    Turns(ProcessToken),
+    /// Registers one job, records its status and returns its position.
+    Wait(ProcessToken, JobRequest, WaitStatus),
+    /// Requests a reservation for a job on a host that advertises fair queueing.
+    Claim(NodeId, Claim, JobRequest, ClaimIntent),
+    /// Takes over, renews or restores a job's reservation on this host.
+    Hold(HoldReservationRequest, HeldJob),
+}
+
+/// The reply to a [`QueueRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum QueueReply {
+    /// To [`QueueRequest::Turns`], oldest first.
+    Turns(Vec<JobId>),
+    /// To [`QueueRequest::Wait`].
+    Position(QueuePosition),
+    /// To [`QueueRequest::Claim`]; `None` if the host has not answered yet.
+    Claimed(Option<ClaimAnswer>, AnswerDetails),
+    /// To [`QueueRequest::Hold`], with the host's `max_job_time` in seconds.
+    Held(HoldReservationAnswer, Option<u32>),
+    /// Nothing was registered, because the user would have more than this many waiting jobs.
+    Full(u32),
 }

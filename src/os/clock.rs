@@ -27,6 +27,12 @@ pub fn wall_seconds() -> u64 {
     u64::try_from(wall_micros() / 1_000_000).unwrap_or(0)
 }
 
+/// The same in microseconds.
+#[must_use]
+pub fn unix_micros() -> u64 {
+    u64::try_from(wall_micros()).unwrap_or(0)
+}
+
 /// The wall clock, which the kernel uses for receive timestamps.
 pub(super) fn wall_micros() -> i64 {
     read_micros(ClockId::CLOCK_REALTIME)

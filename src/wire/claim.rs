@@ -1,7 +1,20 @@
 //! Encodes reservation requests and replies for both protocols.
 
+use super::split::ListFormat;
 use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::job::{
+    AnswerDetails, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim, JobId, USER_NAME_BYTES_MAX, WaitReason,
+};
 use crate::model::{Claim, ClaimAnswer};
+
+const DETAILED_CLAIM_FIELD_COUNT: usize = 16;
+const DETAILED_ANSWER_FIELD_COUNT: usize = 5;
+
+pub(super) const CLAIM_LIST_FORMAT: ListFormat<DetailedClaim> =
+    ListFormat { write: write_detailed, keep_together: |_, _| false };
+
+pub(super) const ANSWER_LIST_FORMAT: ListFormat<DetailedAnswer> =
+    ListFormat { write: write_detailed_answer, keep_together: |_, _| false };
 
 /// Four fields.
 pub(super) fn write(out: &mut Writer, claim: &Claim) {
@@ -38,4 +51,87 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Option<ClaimAnswer>
         (3, 0) => Ok(None),
         _ => Err(CborError::OutOfRange),
     }
+}
+
+pub(super) fn read_job_id(reader: &mut Reader<'_>) -> Result<JobId, CborError> {
+    JobId::from_u64(reader.uint()?).ok_or(CborError::OutOfRange)
+}
+
+pub(super) fn write_reason(out: &mut Writer, reason: Option<WaitReason>) {
+    out.optional_uint(reason.map(WaitReason::code));
+}
+
+pub(super) fn read_reason(reader: &mut Reader<'_>) -> Result<Option<WaitReason>, CborError> {
+    Ok(reader.optional_uint()?.map(WaitReason::from_code))
+}
+
+/// Two fields.
+pub(super) fn write_intent(out: &mut Writer, intent: ClaimIntent) {
+    out.bool(intent.set_aside);
+    out.bool(intent.is_probe);
+}
+
+pub(super) fn read_intent(reader: &mut Reader<'_>) -> Result<ClaimIntent, CborError> {
+    Ok(ClaimIntent { set_aside: reader.bool()?, is_probe: reader.bool()? })
+}
+
+/// Two fields.
+pub(super) fn write_answer_details(out: &mut Writer, details: AnswerDetails) {
+    write_reason(out, details.reason);
+    out.optional_uint(details.shortfall);
+}
+
+pub(super) fn read_answer_details(reader: &mut Reader<'_>) -> Result<AnswerDetails, CborError> {
+    Ok(AnswerDetails { reason: read_reason(reader)?, shortfall: reader.optional_uint()? })
+}
+
+fn write_detailed(out: &mut Writer, DetailedClaim { claim, details }: &DetailedClaim) {
+    out.array_header(DETAILED_CLAIM_FIELD_COUNT);
+    write(out, claim);
+    out.plain_text(&details.user, USER_NAME_BYTES_MAX);
+    out.uint(details.job.as_u64());
+    out.uint(details.cpus);
+    out.uint(details.memory_mib);
+    out.uint(details.min_free_memory_mib);
+    out.uint(details.hosts);
+    out.optional_uint(details.time_limit_seconds);
+    out.uint(details.submitted_unix_micros);
+    out.uint(details.turn_unix_seconds);
+    out.uint(details.followers);
+    write_intent(out, details.intent);
+}
+
+pub(super) fn read_detailed(reader: &mut Reader<'_>) -> Result<DetailedClaim, CborError> {
+    reader.expect_array(DETAILED_CLAIM_FIELD_COUNT)?;
+    let claim = read(reader)?;
+    let details = ClaimDetails {
+        user: reader.plain_text(USER_NAME_BYTES_MAX)?.to_owned(),
+        job: read_job_id(reader)?,
+        cpus: reader.uint()?,
+        memory_mib: reader.uint()?,
+        min_free_memory_mib: reader.uint()?,
+        hosts: reader.uint()?,
+        time_limit_seconds: reader.optional_uint()?,
+        submitted_unix_micros: reader.uint()?,
+        turn_unix_seconds: reader.uint()?,
+        followers: reader.uint()?,
+        intent: read_intent(reader)?,
+    };
+    Ok(DetailedClaim { claim, details })
+}
+
+fn write_detailed_answer(out: &mut Writer, answer: &DetailedAnswer) {
+    out.array_header(DETAILED_ANSWER_FIELD_COUNT);
+    out.uint(answer.request);
+    write_answer(out, Some(answer.answer));
+    write_answer_details(out, answer.details);
+}
+
+pub(super) fn read_detailed_answer(reader: &mut Reader<'_>) -> Result<DetailedAnswer, CborError> {
+    reader.expect_array(DETAILED_ANSWER_FIELD_COUNT)?;
+    Ok(DetailedAnswer {
+        request: reader.uint()?,
+        answer: read_answer(reader)?.ok_or(CborError::OutOfRange)?,
+        details: read_answer_details(reader)?,
+    })
 }

@@ -13,10 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
 pub use super::table::{EncodedRow, RowWithCurrentValues};
-use super::{claim, first_release, hold, table};
+use super::{claim, first_release, hold, queue, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest, SubscriptionTopic};
+use crate::model::reservation::{
+    GpuProcess, HoldReservationAnswer, HoldReservationRequest, ProcessToken, QueueReply, QueueRequest,
+    SubscriptionTopic,
+};
 
 /// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;
@@ -54,6 +57,8 @@ pub enum Request {
     SubmitGpuProcesses(Vec<GpuProcess>),
     /// The client's own processes in that list.
     GpuProcesses,
+    /// Queues, reserves or holds a job.
+    Queue(QueueRequest),
 }
 
 /// A request to stop sending new work to a host.
@@ -114,6 +119,8 @@ pub enum Reply {
     Held(HoldReservationAnswer),
     /// To [`Request::GpuProcesses`].
     GpuProcesses(Vec<GpuProcess>),
+    /// To [`Request::Queue`], unless [`Reply::Ack`] is enough.
+    Queue(QueueReply),
     /// The request was not understood or not granted.
     Refused(String),
 }
@@ -170,6 +177,8 @@ mod request {
     pub const SUBSCRIBE_QUEUE_WAKE_UPS: u64 = 19;
     pub const SUBMIT_GPU_PROCESSES: u64 = 20;
     pub const GPU_PROCESSES: u64 = 21;
+    pub const SUBSCRIBE_TURNS: u64 = 22;
+    // `queue` defines 23 to 28.
 }
 
 /// The wire codes of the reply types. In every version, a refusal has the same code, followed by its text.
@@ -184,6 +193,7 @@ mod reply {
     pub const HISTORY: u64 = 7;
     pub const HOLD_RESERVATION_ANSWER: u64 = 16;
     pub const GPU_PROCESSES: u64 = 17;
+    // `queue` defines 22 to 26.
 }
 
 /// The body length in a request's header.
@@ -217,6 +227,10 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Subscribe(SubscriptionTopic::Waiter(id)) => {
             frame(1, request::SUBSCRIBE_QUEUE_WAKE_UPS, |out| out.uint(*id))
         }
+        Request::Subscribe(SubscriptionTopic::Queue(ProcessToken(token))) => {
+            frame(1, request::SUBSCRIBE_TURNS, |out| out.uint(*token))
+        }
+        Request::Queue(request) => queue::encode_request(request),
         Request::SubmitGpuProcesses(processes) => {
             frame(1, request::SUBMIT_GPU_PROCESSES, |out| hold::write_processes(out, processes))
         }
@@ -281,7 +295,10 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::EVENTS => fields.read(0, |_| Ok(Request::History(HistoryQuery::Events))),
         request::DRAIN => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
         request::RECORD_PLACEMENTS => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
-        kind => Err(FrameError::UnknownKind(kind)),
+        request::SUBSCRIBE_TURNS => {
+            fields.read(1, |reader| Ok(Request::Subscribe(SubscriptionTopic::Queue(ProcessToken(reader.uint()?)))))
+        }
+        kind => queue::decode_request(kind, fields).map(Request::Queue),
     }
 }
 
@@ -299,6 +316,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
             frame(hold::ANSWER_FIELD_COUNT, reply::HOLD_RESERVATION_ANSWER, |out| hold::write_answer(out, *answer))
         }
         Reply::GpuProcesses(processes) => frame(1, reply::GPU_PROCESSES, |out| hold::write_processes(out, processes)),
+        Reply::Queue(reply) => queue::encode_reply(reply),
         Reply::Ack => frame(0, reply::ACK, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER, |out| claim::write_answer(out, *answer)),
         Reply::History(history) => frame(1, reply::HISTORY, |out| out.serde_value(history)),
@@ -343,11 +361,11 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::RESERVATION_ANSWER => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),
         reply::DIAGNOSTICS => fields.read(1, |reader| Ok(Reply::Checkup(reader.serde_value()?))),
-        kind => Err(FrameError::UnknownKind(kind)),
+        kind => queue::decode_reply(kind, fields).map(Reply::Queue),
     }
 }
 
-fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
+pub(super) fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     encode_frame_into(Writer::default(), fields, kind, write)
 }
 
@@ -365,14 +383,14 @@ fn encode_frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOn
 }
 
 /// The fields of a body after its version and type.
-struct FrameFieldReader<'a> {
+pub(super) struct FrameFieldReader<'a> {
     reader: Reader<'a>,
     count: usize,
 }
 
 impl<'a> FrameFieldReader<'a> {
     /// Reads the first `known_count` fields and skips the others, consuming the whole body.
-    fn read<T>(
+    pub(super) fn read<T>(
         mut self,
         known_field_count: usize,
         read: impl FnOnce(&mut Reader<'a>) -> Result<T, CborError>,
@@ -448,7 +466,7 @@ mod tests {
         assert_rejected("82 02 00", Version(2));
         assert_rejected("82 18 63 f9 7e00", Version(99)); // the rest is ignored
         assert_eq!(decode_request(&decode_hex("82 01 03")), Ok(Request::Checkup));
-        assert_rejected("82 01 17", UnknownKind(23));
+        assert_rejected("82 01 18 63", UnknownKind(99));
         assert_rejected("82 01 02", Malformed); // no placement list
         assert_rejected("82 01", Malformed);
         assert_rejected("81 01", Malformed);

@@ -57,6 +57,10 @@ mod kind {
     pub const RESERVATION_ANSWER: u64 = 18;
     pub const BACKFILL_REQUEST: u64 = 19;
     pub const BACKFILL_REPLY: u64 = 20;
+    pub const DETAILED_CLAIMS: u64 = 21;
+    pub const DETAILED_ANSWERS: u64 = 22;
+    /// The highest code that this version knows.
+    pub const LAST: u64 = DETAILED_ANSWERS;
 }
 
 /// Encodes `message` as one or more plaintexts of at most `max` bytes each. Long lists are split, in order, over
@@ -122,6 +126,12 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
             out.uint(*request);
             claim::write_answer(out, Some(*answer));
         }),
+        Message::DetailedClaims(claims) => {
+            encode_list(start_message(1, kind::DETAILED_CLAIMS, |_| {}), max, claims, claim::CLAIM_LIST_FORMAT)
+        }
+        Message::DetailedAnswers(answers) => {
+            encode_list(start_message(1, kind::DETAILED_ANSWERS, |_| {}), max, answers, claim::ANSWER_LIST_FORMAT)
+        }
         Message::Past(BackfillMessage::Asked(bytes)) => {
             encode_as_single_datagram(1, kind::BACKFILL_REQUEST, |out| out.bytes(bytes))
         }
@@ -171,9 +181,15 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
             let request = reader.uint()?;
             Message::Claimed { request, answer: claim::read_answer(reader)?.ok_or(CborError::OutOfRange)? }
         }
+        (kind::DETAILED_CLAIMS, 1) => {
+            Message::DetailedClaims(reader.bounded_list(PLAINTEXT_MAX, claim::read_detailed)?)
+        }
+        (kind::DETAILED_ANSWERS, 1) => {
+            Message::DetailedAnswers(reader.bounded_list(PLAINTEXT_MAX, claim::read_detailed_answer)?)
+        }
         (kind::BACKFILL_REQUEST, 1) => Message::Past(BackfillMessage::Asked(reader.bytes()?.into())),
         (kind::BACKFILL_REPLY, 1) => Message::Past(BackfillMessage::Told(reader.bytes()?.into())),
-        (kind, _) if kind == kind::HIGHEST_COUNTER_NOTICE || kind > kind::BACKFILL_REPLY => {
+        (kind, _) if kind == kind::HIGHEST_COUNTER_NOTICE || kind > kind::LAST => {
             return Err(DecodeError::UnknownKind);
         }
         _ => return Err(DecodeError::Malformed),

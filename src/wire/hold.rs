@@ -17,6 +17,12 @@ pub(super) fn write(out: &mut Writer, hold: &HoldReservationRequest) {
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
+    let hold = read_for_job(reader)?;
+    if hold.running_on < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
+}
+
+/// Also accepts the job slot, on which a job without GPUs runs.
+pub(super) fn read_for_job(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
     let hold = HoldReservationRequest {
         host: reader.id()?,
         request: reader.uint()?,
@@ -25,7 +31,11 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, Cb
         running_on: reader.uint()?,
         age_seconds: reader.uint()?,
     };
-    if (hold.acceptable_gpus | hold.running_on) < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
+    if hold.acceptable_gpus < Claim::JOB_SLOT && hold.running_on <= Claim::JOB_SLOT {
+        Ok(hold)
+    } else {
+        Err(CborError::OutOfRange)
+    }
 }
 
 pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
@@ -39,8 +49,16 @@ pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
 }
 
 pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
+    match read_answer_for_job(reader)? {
+        HoldReservationAnswer::Held { devices: 0, .. } => Err(CborError::OutOfRange),
+        answer => Ok(answer),
+    }
+}
+
+/// Also accepts a reservation without GPUs.
+pub(super) fn read_answer_for_job(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
     match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
-        [0, devices @ 1..Claim::JOB_SLOT, idle_seconds] => Ok(HoldReservationAnswer::Held { devices, idle_seconds }),
+        [0, devices @ 0..Claim::JOB_SLOT, idle_seconds] => Ok(HoldReservationAnswer::Held { devices, idle_seconds }),
         [1, 0, 0] => Ok(HoldReservationAnswer::Settling),
         [2, 0, 0] => Ok(HoldReservationAnswer::Unavailable),
         [3, 0, 0] => Ok(HoldReservationAnswer::WrongDaemon),

@@ -14,6 +14,7 @@ mod malformed_tests;
 pub mod notice;
 #[cfg(test)]
 mod proptests;
+mod queue;
 mod record;
 #[cfg(test)]
 mod samples;

@@ -115,6 +115,13 @@ fn memory_usage(message: &Message) -> usize {
                 allocation_size(known.capacity() * size_of::<KnownVersion>())
             }
             Message::WantCards { ids } => allocation_size(ids.capacity() * size_of::<NodeId>()),
+            Message::DetailedClaims(claims) => {
+                allocation_size(claims.capacity() * size_of::<crate::model::job::DetailedClaim>())
+                    + claims.iter().map(|claim| allocation_size(claim.details.user.capacity())).sum::<usize>()
+            }
+            Message::DetailedAnswers(answers) => {
+                allocation_size(answers.capacity() * size_of::<crate::model::job::DetailedAnswer>())
+            }
             Message::Buckets { hashes } => allocation_size(hashes.capacity() * size_of::<u32>()),
             Message::CardHash { .. }
             | Message::Agree

@@ -454,6 +454,8 @@ fn message_kind_name(message: &Message) -> &'static str {
         Message::YourVersion { .. } => "your version",
         Message::Claim(_) => "claim",
         Message::Claimed { .. } => "claimed",
+        Message::DetailedClaims(_) => "detailed claims",
+        Message::DetailedAnswers(_) => "detailed answers",
         Message::Past(_) => "past",
     }
 }

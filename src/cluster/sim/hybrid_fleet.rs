@@ -396,6 +396,8 @@ impl TrafficGenerator {
             | Message::YourVersion { .. }
             | Message::Claim(_)
             | Message::Claimed { .. }
+            | Message::DetailedClaims(_)
+            | Message::DetailedAnswers(_)
             | Message::Past(_) => {}
         }
     }

@@ -18,7 +18,7 @@ use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, FactSource, fact_kind_if_source_allowed};
-use crate::model::reservation::{GpuProcess, SubscriptionTopic};
+use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{
     Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding, Reachability,
     RejectCount, Row, SeedFinding, SeedState, Timestamp,
@@ -155,6 +155,9 @@ impl RequestHandler {
                 self.handle_reservation_request(now, client, ReservationOperation::Claim(host, claim))
             }
             Request::Hold(hold) => self.handle_reservation_request(now, client, ReservationOperation::Hold(hold)),
+            Request::Queue(request) => {
+                self.handle_reservation_request(now, client, ReservationOperation::Queue(request))
+            }
             Request::Release(request_id) => {
                 self.handle_reservation_request(now, client, ReservationOperation::Release(request_id))
             }
@@ -269,11 +272,14 @@ impl RequestHandler {
         if now.since(self.reservation_window_start) >= RESERVATION_RATE_WINDOW {
             (self.reservation_window_start, self.reservation_request_counts) = (now, BTreeMap::new());
         }
-        // Claims have their own allowance, so that a user's waiting jobs cannot lock out the holders of running ones.
-        let request_count = self
-            .reservation_request_counts
-            .entry((client.user, matches!(operation, ReservationOperation::Claim(..))))
-            .or_default();
+        // Holders have their own allowance, so that a user's waiting jobs cannot lock out the running ones.
+        let is_from_holder = matches!(
+            operation,
+            ReservationOperation::Hold(_)
+                | ReservationOperation::Release(_)
+                | ReservationOperation::Queue(QueueRequest::Hold(..))
+        );
+        let request_count = self.reservation_request_counts.entry((client.user, is_from_holder)).or_default();
         *request_count += 1;
         if *request_count > RESERVATION_REQUESTS_MAX {
             return Reply::Refused("too many reservation requests per second".to_owned());

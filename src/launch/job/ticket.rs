@@ -26,7 +26,7 @@ impl ReservationTicket {
     /// Returns `None` if the grant includes no GPUs.
     pub fn new(
         host: NodeId,
-        GrantedReservation { claim, gpu_mask: devices }: GrantedReservation,
+        GrantedReservation { claim, gpu_mask: devices, .. }: GrantedReservation,
         by_uuid: bool,
         daemon: &DaemonSelector,
     ) -> Option<Self> {

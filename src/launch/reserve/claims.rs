@@ -44,7 +44,9 @@ impl ReservationRequester {
         loop {
             let answer = self.send_claim(client, host.id, claim);
             match self.waiter.interpret_answer(clock::now(), host.id, answer) {
-                Some(ClaimOutcome::Granted(devices)) => return Some(GrantedReservation { claim, gpu_mask: devices }),
+                Some(ClaimOutcome::Granted(devices)) => {
+                    return Some(GrantedReservation { claim, gpu_mask: devices, resources: self.job.resources });
+                }
                 Some(ClaimOutcome::Unreserved) => return self.grant_without_reservation(host, claim, console),
                 Some(ClaimOutcome::Blocked(_)) => return None,
                 None if self.connection_error.is_some() => return None,
@@ -166,6 +168,6 @@ impl ReservationRequester {
         }
         console
             .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
-        Some(GrantedReservation { claim, gpu_mask: devices.unwrap_or(0) })
+        Some(GrantedReservation { claim, gpu_mask: devices.unwrap_or(0), resources: self.job.resources })
     }
 }

@@ -6,6 +6,7 @@
 mod claims;
 mod feasibility;
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::thread;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError, HostTable};
 use crate::config::values::WaitTime;
 use crate::facts::GpuRequest;
+use crate::model::job::{JobId, JobRequest, Resources};
 use crate::model::reservation::{RequestId, SubscriptionTopic};
 use crate::model::{Claim, NodeId, Timestamp};
 use crate::os::{clock, entropy};
@@ -40,6 +42,14 @@ pub(crate) fn to_wait_limit(wait: Option<Option<WaitTime>>) -> WaitLimit {
     }
 }
 
+/// Returns a number that is equal for requests that the same hosts can serve.
+pub(crate) fn request_shape(query: &HostQuery, resources: Resources, hosts: u16) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    query.hash_constraints(&mut hasher);
+    (resources, hosts).hash(&mut hasher);
+    hasher.finish()
+}
+
 /// What the reservation is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReservationPurpose {
@@ -60,6 +70,8 @@ pub(crate) struct GrantedReservation {
     pub claim: Claim,
     /// One bit per GPU.
     pub gpu_mask: u32,
+    /// What the host has reserved. An older host reserves no CPUs or memory.
+    pub resources: Resources,
 }
 
 /// One attempt to obtain hosts.
@@ -75,6 +87,7 @@ pub(crate) struct HostSelectionRound<'a> {
 #[derive(Debug)]
 pub(crate) struct ReservationRequester {
     waiter: Waiter,
+    job: JobRequest,
     topic: SubscriptionTopic,
     gpus: Option<GpuRequest>,
     wait_limit: WaitLimit,
@@ -104,6 +117,16 @@ impl ReservationRequester {
         let started = clock::now();
         Self {
             waiter: Waiter::new(started, id, count, wait_limit),
+            job: JobRequest {
+                id: JobId::from_random(entropy::random_u64()),
+                label: String::new(),
+                resources: Resources { gpus: if gpus.is_some() { count } else { 0 }, ..Resources::default() },
+                min_free_memory_mib: 0,
+                hosts: 1,
+                time_limit_seconds: None,
+                age_seconds: 0,
+                shape: 0,
+            },
             topic: SubscriptionTopic::Waiter(id.waiter),
             gpus: gpus.cloned(),
             wait_limit,
@@ -126,6 +149,22 @@ impl ReservationRequester {
         Self { host_count, ..self }
     }
 
+    /// Describes the job, including its number of hosts.
+    pub fn with_job(self, job: JobRequest) -> Self {
+        Self { host_count: job.hosts.into(), job, ..self }
+    }
+
+    pub fn job_id(&self) -> JobId {
+        self.job.id
+    }
+
+    /// Makes the checks of the first round, without queueing.
+    pub fn check_request(&mut self, query: &HostQuery, console: &Console) -> Result<HostTableReply, Failure> {
+        let query = query.clone().including_busy_gpus();
+        let reply = self.fetch_first_table(&query, console, || query.fetch_and_print_warnings(console))?;
+        self.check_request_is_feasible(&query, &reply.table, console).map(|()| reply)
+    }
+
     pub fn host_count(&self) -> usize {
         self.host_count
     }
@@ -135,6 +174,7 @@ impl ReservationRequester {
         self.subscription = None;
         let fresh = Self::new(self.gpus.as_ref(), self.wait_limit, self.purpose);
         Self {
+            job: JobRequest { id: fresh.job.id, age_seconds: 0, ..self.job.clone() },
             has_waited: true,
             is_feasibility_known: true,
             last_progress_message: self.last_progress_message.take(),

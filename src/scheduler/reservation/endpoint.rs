@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::forwarder::ClaimForwarder;
 use super::ledger::ReservationLedger;
+use super::local_queue::LocalQueue;
 use crate::model::reservation::{RETRY_NOW_BIT, RETRY_SOON_BIT, RequestId, SubscriptionTopic};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, Timestamp};
 
@@ -19,6 +20,8 @@ const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 pub struct ReservationEndpoint {
     /// The reservations on this host.
     pub ledger: ReservationLedger,
+    /// The jobs that wait on this host.
+    pub queue: LocalQueue,
     forwarder: ClaimForwarder,
     outbox: Vec<(NodeId, Message)>,
     events: BTreeSet<SubscriptionTopic>,
@@ -32,6 +35,7 @@ impl ReservationEndpoint {
     pub fn new(now: Timestamp) -> Self {
         Self {
             ledger: ReservationLedger::new(now),
+            queue: LocalQueue::default(),
             forwarder: ClaimForwarder::default(),
             outbox: Vec::new(),
             events: BTreeSet::new(),
@@ -88,6 +92,7 @@ impl ReservationEndpoint {
     /// Returns the messages to send to other hosts.
     pub fn take_outgoing_messages(&mut self, now: Timestamp, local_id: NodeId) -> Vec<(NodeId, Message)> {
         self.route_claims(now, local_id);
+        self.events.extend(self.queue.take_processes_to_wake().into_iter().map(SubscriptionTopic::Queue));
         for (host, id) in self.ledger.take_waiters_to_wake(now) {
             let (request, answer) = (id.encode(), ClaimAnswer::NotNow(RETRY_SOON_BIT | RETRY_NOW_BIT));
             if host == local_id {

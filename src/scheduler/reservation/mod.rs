@@ -7,6 +7,7 @@ mod credit;
 pub mod endpoint;
 pub mod forwarder;
 pub mod ledger;
+pub mod local_queue;
 #[cfg(test)]
 mod simulation;
 pub mod waiter;

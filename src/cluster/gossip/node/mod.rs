@@ -294,7 +294,12 @@ impl Node {
                 }
             }
             // Pongs are handled above; reservations and history are handled outside gossip.
-            Message::Pong { .. } | Message::Claim(_) | Message::Claimed { .. } | Message::Past(_) => {}
+            Message::Pong { .. }
+            | Message::Claim(_)
+            | Message::Claimed { .. }
+            | Message::DetailedClaims(_)
+            | Message::DetailedAnswers(_)
+            | Message::Past(_) => {}
             Message::Ping { token } => {
                 if let Some(id) = sender.member {
                     self.with_components(now, |components, cx, _| components.failure_detector.record_heartbeat(cx, id));

@@ -1,0 +1,90 @@
+//! The requests of a process whose jobs wait in the daemon's queue.
+
+use std::sync::LazyLock;
+
+use super::{Client, ClientError};
+use crate::model::job::{AnswerDetails, ClaimIntent, JobId, JobRequest};
+use crate::model::reservation::{
+    JOBS_PER_REQUEST_MAX, ProcessToken, QueuePosition, QueueReply, QueueRequest, WaitStatus,
+};
+use crate::model::{Claim, ClaimAnswer, NodeId};
+use crate::os::entropy;
+use crate::wire::client::{Reply, Request};
+
+/// How the error for a full queue begins. [`ClientError`] is released, so it cannot get another variant.
+const QUEUE_FULL_PREFIX: &str = "too many waiting jobs";
+
+pub(super) fn process_token() -> ProcessToken {
+    static TOKEN: LazyLock<u64> = LazyLock::new(entropy::random_u64);
+    ProcessToken(*TOKEN)
+}
+
+impl Client {
+    /// Registers waiting jobs, oldest first, for as long as this process lives. Returns [`Client::queue_turns`]. If the queue
+    /// is full, some of the jobs may have been registered.
+    pub(crate) fn enqueue(&mut self, jobs: &[JobRequest]) -> Result<Vec<JobId>, ClientError> {
+        for chunk in jobs.chunks(JOBS_PER_REQUEST_MAX) {
+            self.change_queue(QueueRequest::Enqueue(process_token(), chunk.to_vec()))?;
+        }
+        self.queue_turns()
+    }
+
+    /// Withdraws this process's registration of the jobs.
+    pub(crate) fn dequeue(&mut self, ids: &[JobId]) -> Result<(), ClientError> {
+        ids.chunks(JOBS_PER_REQUEST_MAX)
+            .try_for_each(|chunk| self.change_queue(QueueRequest::Dequeue(process_token(), chunk.to_vec())))
+    }
+
+    /// This process's jobs that may ask hosts for a reservation, oldest first.
+    pub(crate) fn queue_turns(&mut self) -> Result<Vec<JobId>, ClientError> {
+        match self.exchange_with_queue(QueueRequest::Turns(process_token()))? {
+            Reply::Queue(QueueReply::Turns(ids)) => Ok(ids),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    /// Registers one job if necessary, and reports why it waits.
+    pub(crate) fn report_waiting(&mut self, job: JobRequest, status: WaitStatus) -> Result<QueuePosition, ClientError> {
+        match self.exchange_with_queue(QueueRequest::Wait(process_token(), job, status))? {
+            Reply::Queue(QueueReply::Position(position)) => Ok(position),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    /// Like [`Client::claim`], for a host that advertises fair queueing.
+    pub(crate) fn claim_for_job(
+        &mut self,
+        host: NodeId,
+        claim: Claim,
+        job: JobRequest,
+        intent: ClaimIntent,
+    ) -> Result<Option<(ClaimAnswer, AnswerDetails)>, ClientError> {
+        match self.exchange_with_queue(QueueRequest::Claim(host, claim, job, intent))? {
+            Reply::Queue(QueueReply::Claimed(answer, details)) => Ok(answer.map(|answer| (answer, details))),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    fn change_queue(&mut self, request: QueueRequest) -> Result<(), ClientError> {
+        match self.exchange_with_queue(request)? {
+            Reply::Ack => Ok(()),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    fn exchange_with_queue(&mut self, request: QueueRequest) -> Result<Reply, ClientError> {
+        match self.exchange(&Request::Queue(request))? {
+            Reply::Queue(QueueReply::Full(limit)) => {
+                Err(ClientError::Refused(format!("{QUEUE_FULL_PREFIX} (the limit is {limit} per user on this host)")))
+            }
+            reply => Ok(reply),
+        }
+    }
+}
+
+impl ClientError {
+    /// Whether the user already has as many waiting jobs as the daemon accepts.
+    pub(crate) fn is_queue_full(&self) -> bool {
+        matches!(self, Self::Refused(reason) if reason.starts_with(QUEUE_FULL_PREFIX))
+    }
+}

@@ -1,0 +1,168 @@
+//! What a host's scheduler supports and permits, and what it has reserved besides whole GPUs.
+//!
+//! Both facts are sequences of CBOR integers without trailing zeros. Later versions may append more.
+
+use super::body::HostFacts;
+use super::fact::{Fact, FactKind};
+use crate::model::cbor::{Reader, Writer};
+use crate::model::{HostView, OptionalFacts};
+
+const POLICY_FACT_NUMBER: u32 = 36;
+const QUEUE_STATE_FACT_NUMBER: u32 = 37;
+
+/// The level of a host that accepts detailed claims, reserves CPUs and memory, and lists its jobs.
+const PROTOCOL_LEVEL: u32 = 1;
+
+pub(super) const POLICY_FACT: Fact = Fact::optional(
+    POLICY_FACT_NUMBER,
+    FactKind::Metadata,
+    &[],
+    |bytes| read_numbers::<3>(bytes).is_some(),
+    |published, current| {
+        published.metadata_facts.get(POLICY_FACT_NUMBER) != current.metadata_facts.get(POLICY_FACT_NUMBER)
+    },
+);
+
+pub(super) const QUEUE_STATE_FACT: Fact = Fact::optional(
+    QUEUE_STATE_FACT_NUMBER,
+    FactKind::Report,
+    &[],
+    |bytes| read_numbers::<6>(bytes).is_some(),
+    |published, current| {
+        QueueState::from_facts(&published.report_facts).set_aside_gpus
+            != QueueState::from_facts(&current.report_facts).set_aside_gpus
+    },
+);
+
+/// The limits of a host that queues fairly. Older versions advertise none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SchedulingPolicy {
+    /// `max_gpus_per_user`, at least 1.
+    pub max_gpus_per_user: Option<u8>,
+    /// `max_job_time`, at least 1.
+    pub max_job_time_seconds: Option<u32>,
+}
+
+impl SchedulingPolicy {
+    /// The policy of `host`, or `None` if it knows only the released claims.
+    #[must_use]
+    pub fn from_host(host: &HostView) -> Option<Self> {
+        Self::from_facts(&host.further)
+    }
+
+    /// The same from a host's metadata facts.
+    #[must_use]
+    pub fn from_facts(metadata: &OptionalFacts) -> Option<Self> {
+        let [level, gpus, seconds] = read_numbers(metadata.get(POLICY_FACT_NUMBER)?)?;
+        (level >= PROTOCOL_LEVEL).then(|| Self {
+            max_gpus_per_user: u8::try_from(gpus).ok().filter(|gpus| *gpus > 0),
+            max_job_time_seconds: Some(seconds).filter(|seconds| *seconds > 0),
+        })
+    }
+
+    /// Adds the policy to this host's facts.
+    pub fn add_to_facts(self, facts: &mut HostFacts) {
+        let numbers =
+            [PROTOCOL_LEVEL, self.max_gpus_per_user.unwrap_or(0).into(), self.max_job_time_seconds.unwrap_or(0)];
+        facts.metadata_facts.put(POLICY_FACT_NUMBER, &write_numbers(&numbers));
+    }
+}
+
+/// The reservations and the queue of one host. Everything is zero for older versions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueState {
+    /// The number of requests that wait for GPUs, CPUs or memory.
+    pub waiting: u32,
+    /// The idle GPUs that are kept for a waiting request, one bit per slot.
+    pub set_aside_gpus: u32,
+    /// The sum of `--cpus` over all reservations.
+    pub reserved_cpus: u32,
+    /// The sum of `--memory` over all reservations.
+    pub reserved_memory_mib: u32,
+    /// The CPUs that are kept for a waiting request.
+    pub set_aside_cpus: u32,
+    /// The memory that is kept for a waiting request.
+    pub set_aside_memory_mib: u32,
+}
+
+impl QueueState {
+    /// The state that `host` reports.
+    #[must_use]
+    pub fn from_host(host: &HostView) -> Self {
+        Self::from_facts(&host.further)
+    }
+
+    /// The same from a host's report facts.
+    #[must_use]
+    pub fn from_facts(report: &OptionalFacts) -> Self {
+        let [waiting, set_aside_gpus, reserved_cpus, reserved_memory_mib, set_aside_cpus, set_aside_memory_mib] =
+            report.get(QUEUE_STATE_FACT_NUMBER).and_then(read_numbers).unwrap_or_default();
+        Self { waiting, set_aside_gpus, reserved_cpus, reserved_memory_mib, set_aside_cpus, set_aside_memory_mib }
+    }
+
+    /// Adds the state to this host's facts, unless everything is zero.
+    pub fn add_to_facts(self, facts: &mut HostFacts) {
+        let bytes = write_numbers(&[
+            self.waiting,
+            self.set_aside_gpus,
+            self.reserved_cpus,
+            self.reserved_memory_mib,
+            self.set_aside_cpus,
+            self.set_aside_memory_mib,
+        ]);
+        if !bytes.is_empty() {
+            facts.report_facts.put(QUEUE_STATE_FACT_NUMBER, &bytes);
+        }
+    }
+}
+
+fn write_numbers(numbers: &[u32]) -> Vec<u8> {
+    let (mut out, count) =
+        (Writer::default(), numbers.iter().rposition(|number| *number > 0).map_or(0, |last| last + 1));
+    numbers[..count].iter().for_each(|number| out.uint(*number));
+    out.into_bytes()
+}
+
+fn read_numbers<const N: usize>(bytes: &[u8]) -> Option<[u32; N]> {
+    let (mut reader, mut numbers) = (Reader::new(bytes), [0; N]);
+    for number in &mut numbers {
+        if !reader.is_empty() {
+            *number = reader.uint().ok()?;
+        }
+    }
+    Some(numbers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn policy_without_limits_takes_one_byte() {
+        let mut facts = HostFacts::default();
+        assert_eq!(SchedulingPolicy::from_facts(&facts.metadata_facts), None);
+        SchedulingPolicy::default().add_to_facts(&mut facts);
+        assert_eq!(facts.metadata_facts.get(POLICY_FACT_NUMBER), Some(&[1][..]));
+        assert_eq!(SchedulingPolicy::from_facts(&facts.metadata_facts), Some(SchedulingPolicy::default()));
+    }
+
+    #[test]
+    fn limits_and_queue_state_round_trip() {
+        let policy = SchedulingPolicy { max_gpus_per_user: None, max_job_time_seconds: Some(86_400) };
+        let state = QueueState { waiting: 1_000, reserved_memory_mib: 10_240, ..QueueState::default() };
+        let mut facts = HostFacts::default();
+        QueueState::default().add_to_facts(&mut facts);
+        assert_eq!(facts, HostFacts::default());
+        policy.add_to_facts(&mut facts);
+        state.add_to_facts(&mut facts);
+        let (decoded, unreadable) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
+        assert_eq!(SchedulingPolicy::from_facts(&decoded.metadata_facts), Some(policy));
+        assert_eq!((QueueState::from_facts(&decoded.report_facts), unreadable), (state, 0));
+    }
+
+    #[test]
+    fn appended_numbers_are_ignored_but_garbage_is_not() {
+        assert_eq!(read_numbers(&[2, 4, 0, 9]), Some([2, 4, 0]));
+        assert_eq!(read_numbers::<3>(&[1, 0x19, 1]), None);
+    }
+}

@@ -1,0 +1,363 @@
+//! The jobs that wait on this host, by user and in order of submission.
+//!
+//! Only a user's oldest few requests of each shape have their *turn* and send claims. The others sleep until they are
+//! woken, so the length of the queue does not affect the traffic or the targets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::model::Timestamp;
+use crate::model::job::{ClaimDetails, ClaimIntent, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, WaitReason};
+use crate::model::reservation::{ProcessToken, QueuePosition, WaitStatus};
+
+/// More than one, so that a user is still queued at every host while one request starts.
+const TURNS_PER_SHAPE: usize = 3;
+
+/// Bounds the claims of a user whose requests all differ.
+const TURNS_PER_USER_MAX: usize = 32;
+
+/// A process that is silent for this long has been stopped. Sleeping ones renew their subscription every 30 s.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Each tick checks this many living processes of a user in rotation, besides those that have a turn.
+const PROCESS_CHECKS_PER_TICK: usize = 32;
+
+/// A job is registered by its command, or by the runner of detached jobs and one child.
+const PROCESSES_PER_JOB_MAX: usize = 4;
+
+const MICROS_PER_SECOND: u64 = 1_000_000;
+
+/// The present by both clocks. Only the wall clock means anything to other hosts.
+#[derive(Clone, Copy, Debug)]
+pub struct QueueTime {
+    /// The monotonic clock.
+    pub now: Timestamp,
+    /// The wall clock.
+    pub unix_micros: u64,
+}
+
+/// A process that registers jobs.
+#[derive(Clone, Copy, Debug)]
+pub struct QueueClient {
+    /// Its user.
+    pub uid: u32,
+    /// The number that it chose.
+    pub token: ProcessToken,
+    /// Its id, if the daemon can see it.
+    pub pid: Option<u32>,
+}
+
+/// The user would have more than [`WAITING_JOBS_PER_USER_MAX`] waiting jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueFull;
+
+/// A job in the queue.
+#[derive(Clone, Copy, Debug)]
+pub struct WaitingJob<'a> {
+    /// Its user's id.
+    pub uid: u32,
+    /// Its user's name; empty for the moment that the lookup takes.
+    pub user: &'a str,
+    /// What it asks for.
+    pub request: &'a JobRequest,
+    /// Time since it was submitted.
+    pub age_seconds: u32,
+    /// Why it waits; `None` before its first round has ended.
+    pub reason: Option<WaitReason>,
+    /// The process that registered it first.
+    pub pid: Option<u32>,
+}
+
+/// The waiting jobs of all local users.
+#[derive(Clone, Debug, Default)]
+pub struct LocalQueue {
+    users: BTreeMap<u32, UserQueue>,
+    /// Increases with every registration, so that jobs of equal age keep their order.
+    last_registration_micros: u64,
+    processes_to_wake: BTreeSet<ProcessToken>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct UserQueue {
+    name: String,
+    /// By time of submission, in microseconds since the Unix epoch.
+    entries: BTreeMap<(u64, JobId), Entry>,
+    submission_times: BTreeMap<JobId, u64>,
+    processes: BTreeMap<ProcessToken, Process>,
+    last_checked_process: Option<ProcessToken>,
+    are_turns_outdated: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Process {
+    pid: Option<u32>,
+    last_heard: Timestamp,
+    is_silent: bool,
+    has_turn: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    request: JobRequest,
+    submitted_at: Timestamp,
+    processes: Vec<ProcessToken>,
+    reason: Option<WaitReason>,
+    is_stuck: bool,
+    position: QueuePosition,
+    first_turn_unix_seconds: Option<u64>,
+    followers: u32,
+}
+
+impl LocalQueue {
+    /// Registers all of `jobs` or none. Their turns are assigned by the next other call, because more may follow.
+    pub fn enqueue(&mut self, time: QueueTime, client: QueueClient, jobs: Vec<JobRequest>) -> Result<(), QueueFull> {
+        self.check_room(client.uid, &jobs)?;
+        for job in jobs {
+            self.last_registration_micros = time.unix_micros.max(self.last_registration_micros + 1);
+            let submitted =
+                self.last_registration_micros.saturating_sub(u64::from(job.age_seconds) * MICROS_PER_SECOND);
+            self.users.entry(client.uid).or_default().register(time, client, job, submitted);
+        }
+        Ok(())
+    }
+
+    /// Registers `job` if necessary, and records its status.
+    pub fn report_waiting(
+        &mut self,
+        time: QueueTime,
+        client: QueueClient,
+        job: JobRequest,
+        status: WaitStatus,
+    ) -> Result<QueuePosition, QueueFull> {
+        self.check_room(client.uid, std::slice::from_ref(&job))?;
+        let user = self.users.entry(client.uid).or_default();
+        let key = user.register(time, client, job, status.submitted_unix_micros);
+        if let Some(entry) = user.entries.get_mut(&key) {
+            let before = (entry.is_starting(), entry.is_stuck);
+            (entry.reason, entry.is_stuck) = (status.reason, status.is_stuck);
+            user.are_turns_outdated |= before != (entry.is_starting(), entry.is_stuck);
+        }
+        user.assign_turns(time, &mut self.processes_to_wake);
+        Ok(user.entries[&key].position)
+    }
+
+    /// Withdraws the client's registration of the jobs. A job stays while another process has registered it.
+    pub fn dequeue(&mut self, time: QueueTime, client: QueueClient, ids: &[JobId]) {
+        let Some(user) = self.users.get_mut(&client.uid) else { return };
+        user.withdraw(|id, token| token == client.token && ids.contains(&id));
+        user.assign_turns(time, &mut self.processes_to_wake);
+    }
+
+    /// The client's jobs that have their turn, oldest first.
+    pub fn turns(&mut self, time: QueueTime, client: QueueClient) -> Vec<JobId> {
+        self.record_activity(time, client);
+        let entries = self.users.get(&client.uid).into_iter().flat_map(|user| user.entries.values());
+        entries
+            .filter(|entry| entry.position.has_turn && entry.processes.contains(&client.token))
+            .map(|entry| entry.request.id)
+            .collect()
+    }
+
+    /// Notes that the client is running.
+    pub fn record_activity(&mut self, time: QueueTime, client: QueueClient) {
+        let Some(user) = self.users.get_mut(&client.uid) else { return };
+        user.record_activity(time.now, client.token);
+        user.assign_turns(time, &mut self.processes_to_wake);
+    }
+
+    /// Describes a job to a target host. A job that is not in the queue counts as submitted now.
+    #[must_use]
+    pub fn claim_details(
+        &self,
+        time: QueueTime,
+        uid: u32,
+        user: String,
+        job: &JobRequest,
+        intent: ClaimIntent,
+    ) -> ClaimDetails {
+        let queued = self.users.get(&uid).and_then(|queue| {
+            let submitted = *queue.submission_times.get(&job.id)?;
+            Some((submitted, queue.entries.get(&(submitted, job.id))?))
+        });
+        let first_turn = queued.and_then(|(_, entry)| entry.first_turn_unix_seconds);
+        ClaimDetails {
+            user,
+            job: job.id,
+            cpus: job.resources.cpus,
+            memory_mib: job.resources.memory_mib,
+            min_free_memory_mib: job.min_free_memory_mib,
+            hosts: job.hosts,
+            time_limit_seconds: job.time_limit_seconds,
+            submitted_unix_micros: queued.map_or(time.unix_micros, |(submitted, _)| submitted),
+            turn_unix_seconds: first_turn.unwrap_or(time.unix_micros / MICROS_PER_SECOND),
+            followers: queued.map_or(0, |(_, entry)| entry.followers),
+            intent,
+        }
+    }
+
+    /// Removes the jobs of dead processes, and passes over those of stopped ones.
+    pub fn tick(&mut self, time: QueueTime, is_alive: impl Fn(u32) -> bool) {
+        self.users.retain(|_, user| {
+            user.remove_dead_processes(time.now, &is_alive);
+            user.assign_turns(time, &mut self.processes_to_wake);
+            !user.entries.is_empty()
+        });
+    }
+
+    /// Fills in the names of users that have none yet.
+    pub fn resolve_names(&mut self, mut name_of: impl FnMut(u32) -> Option<String>) {
+        for (uid, user) in self.users.iter_mut().filter(|(_, user)| user.name.is_empty()) {
+            user.name = name_of(*uid).unwrap_or_default();
+        }
+    }
+
+    /// Returns the processes whose turns have changed since the last call.
+    pub fn take_processes_to_wake(&mut self) -> BTreeSet<ProcessToken> {
+        std::mem::take(&mut self.processes_to_wake)
+    }
+
+    /// All jobs, by user and then oldest first.
+    pub fn waiting_jobs(&self, now: Timestamp) -> impl Iterator<Item = WaitingJob<'_>> {
+        self.users.iter().flat_map(move |(uid, user)| {
+            user.entries.values().map(move |entry| WaitingJob {
+                uid: *uid,
+                user: &user.name,
+                request: &entry.request,
+                age_seconds: u32::try_from(now.since(entry.submitted_at).as_secs()).unwrap_or(u32::MAX),
+                reason: if entry.position.has_turn { entry.reason } else { Some(WaitReason::EarlierJobs) },
+                pid: entry.processes.first().and_then(|token| user.processes.get(token)?.pid),
+            })
+        })
+    }
+
+    /// Whether no timer is needed.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.users.is_empty()
+    }
+
+    fn check_room(&self, uid: u32, jobs: &[JobRequest]) -> Result<(), QueueFull> {
+        let Some(user) = self.users.get(&uid) else { return Ok(()) };
+        let new_count = jobs.iter().filter(|job| !user.submission_times.contains_key(&job.id)).count();
+        if user.entries.len() + new_count <= WAITING_JOBS_PER_USER_MAX { Ok(()) } else { Err(QueueFull) }
+    }
+}
+
+impl UserQueue {
+    /// Returns the key of the job's entry.
+    fn register(&mut self, time: QueueTime, client: QueueClient, job: JobRequest, submitted: u64) -> (u64, JobId) {
+        let process = Process { pid: client.pid, last_heard: time.now, is_silent: false, has_turn: false };
+        self.processes.entry(client.token).or_insert(process);
+        self.record_activity(time.now, client.token);
+        let key = (*self.submission_times.entry(job.id).or_insert(submitted), job.id);
+        let entry = self.entries.entry(key).or_insert_with(|| Entry {
+            submitted_at: time.now.before(Duration::from_secs(job.age_seconds.into())),
+            request: job,
+            processes: Vec::new(),
+            reason: None,
+            is_stuck: false,
+            position: QueuePosition { has_turn: false, ahead: 0 },
+            first_turn_unix_seconds: None,
+            followers: 0,
+        });
+        if !entry.processes.contains(&client.token) {
+            entry.processes.truncate(PROCESSES_PER_JOB_MAX - 1);
+            entry.processes.push(client.token);
+            self.are_turns_outdated = true;
+        }
+        key
+    }
+
+    fn record_activity(&mut self, now: Timestamp, token: ProcessToken) {
+        if let Some(process) = self.processes.get_mut(&token) {
+            process.last_heard = now;
+            self.are_turns_outdated |= std::mem::take(&mut process.is_silent);
+        }
+    }
+
+    /// Removes the selected registrations, and the jobs and processes that have none left.
+    fn withdraw(&mut self, is_selected: impl Fn(JobId, ProcessToken) -> bool) {
+        let mut registered = BTreeSet::new();
+        self.entries.retain(|(_, id), entry| {
+            entry.processes.retain(|token| !is_selected(*id, *token));
+            registered.extend(entry.processes.iter().copied());
+            if entry.processes.is_empty() {
+                self.submission_times.remove(id);
+            }
+            !entry.processes.is_empty()
+        });
+        self.processes.retain(|token, _| registered.contains(token));
+        self.are_turns_outdated = true;
+    }
+
+    /// A process that cannot be watched counts as dead once it is silent.
+    fn remove_dead_processes(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
+        for process in self.processes.values_mut() {
+            let is_silent = now.since(process.last_heard) > SILENCE_TIMEOUT;
+            self.are_turns_outdated |= std::mem::replace(&mut process.is_silent, is_silent) != is_silent;
+        }
+        let (mut dead, mut checks_left) = (BTreeSet::new(), PROCESS_CHECKS_PER_TICK);
+        let last_checked = self.last_checked_process;
+        let later = self.processes.iter().filter(|(token, _)| Some(**token) > last_checked);
+        for (token, process) in later.chain(self.processes.iter().filter(|(token, _)| Some(**token) <= last_checked)) {
+            if checks_left == 0 && !process.has_turn {
+                continue;
+            }
+            if !process.pid.map_or(!process.is_silent, &is_alive) {
+                dead.insert(*token);
+            } else if checks_left > 0 {
+                (checks_left, self.last_checked_process) = (checks_left - 1, Some(*token));
+            }
+        }
+        if !dead.is_empty() {
+            self.withdraw(|_, token| dead.contains(&token));
+        }
+    }
+
+    /// Gives turns to the oldest request of every shape, then to the second oldest, and so on. Stuck requests count as
+    /// another shape. A request that is starting keeps its turn without using one up.
+    fn assign_turns(&mut self, time: QueueTime, processes_to_wake: &mut BTreeSet<ProcessToken>) {
+        if !std::mem::take(&mut self.are_turns_outdated) {
+            return;
+        }
+        let is_running = |token: &ProcessToken| self.processes.get(token).is_some_and(|process| !process.is_silent);
+        // The size and the oldest member of each group, and the rank and index of each request that could get a turn.
+        let (mut groups, mut candidates) = (BTreeMap::<(u64, bool), (usize, usize)>::new(), Vec::new());
+        for (index, entry) in self.entries.values().enumerate() {
+            if !entry.is_starting() && entry.processes.iter().any(is_running) {
+                let (size, oldest) = groups.entry((entry.request.shape, entry.is_stuck)).or_insert((0, index));
+                candidates.extend((*size < TURNS_PER_SHAPE).then_some((*size, index, *oldest)));
+                *size += 1;
+            }
+        }
+        candidates.sort_unstable();
+        candidates.truncate(TURNS_PER_USER_MAX);
+        // The oldest request of a group stands for its sleeping members, or the user's oldest if the whole group sleeps.
+        let mut followers: BTreeMap<usize, usize> = candidates.iter().map(|(_, index, _)| (*index, 0)).collect();
+        for (size, oldest) in groups.into_values() {
+            let awake = candidates.iter().filter(|(_, _, group)| *group == oldest).count();
+            *followers.entry(if awake > 0 { oldest } else { candidates[0].1 }).or_default() += size - awake;
+        }
+        self.processes.values_mut().for_each(|process| process.has_turn = false);
+        for (index, entry) in self.entries.values_mut().enumerate() {
+            let has_turn = entry.is_starting() || followers.contains_key(&index);
+            if has_turn != entry.position.has_turn {
+                processes_to_wake.extend(entry.processes.iter().copied());
+            }
+            entry.position = QueuePosition { has_turn, ahead: index as u32 };
+            entry.followers = followers.get(&index).map_or(0, |count| *count as u32);
+            if has_turn {
+                entry.first_turn_unix_seconds.get_or_insert(time.unix_micros / MICROS_PER_SECOND);
+                for token in &entry.processes {
+                    self.processes.entry(*token).and_modify(|process| process.has_turn = true);
+                }
+            }
+        }
+    }
+}
+
+impl Entry {
+    fn is_starting(&self) -> bool {
+        self.reason == Some(WaitReason::Starting)
+    }
+}

@@ -1,0 +1,210 @@
+//! Encodes the client requests that concern jobs, and their replies.
+
+use super::client::{FrameError, FrameFieldReader, frame};
+use super::{claim, hold};
+use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::job::{HeldJob, JobId, JobRequest, Resources, WAITING_JOBS_PER_USER_MAX, is_valid_label};
+use crate::model::reservation::{
+    JOBS_PER_REQUEST_MAX, ProcessToken, QueuePosition, QueueReply, QueueRequest, WaitStatus,
+};
+
+mod request {
+    pub const ENQUEUE: u64 = 23;
+    pub const DEQUEUE: u64 = 24;
+    pub const TURNS: u64 = 25;
+    pub const WAIT: u64 = 26;
+    pub const CLAIM_FOR_JOB: u64 = 27;
+    pub const HOLD_JOB: u64 = 28;
+}
+
+mod reply {
+    pub const TURNS: u64 = 22;
+    pub const POSITION: u64 = 23;
+    pub const DETAILED_ANSWER: u64 = 24;
+    pub const JOB_HELD: u64 = 25;
+    pub const QUEUE_FULL: u64 = 26;
+}
+
+const JOB_REQUEST_FIELD_COUNT: usize = 10;
+const HELD_JOB_FIELD_COUNT: usize = 8;
+
+pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
+    match request {
+        QueueRequest::Enqueue(token, jobs) => frame(2, request::ENQUEUE, |out| {
+            out.uint(token.0);
+            out.array_header(jobs.len());
+            jobs.iter().for_each(|job| write_job_request(out, job));
+        }),
+        QueueRequest::Dequeue(token, ids) => frame(2, request::DEQUEUE, |out| {
+            out.uint(token.0);
+            write_ids(out, ids);
+        }),
+        QueueRequest::Turns(token) => frame(1, request::TURNS, |out| out.uint(token.0)),
+        QueueRequest::Wait(token, job, status) => frame(5, request::WAIT, |out| {
+            out.uint(token.0);
+            write_job_request(out, job);
+            out.uint(status.submitted_unix_micros);
+            claim::write_reason(out, status.reason);
+            out.bool(status.is_stuck);
+        }),
+        QueueRequest::Claim(host, job_claim, job, intent) => frame(8, request::CLAIM_FOR_JOB, |out| {
+            out.id(*host);
+            claim::write(out, job_claim);
+            write_job_request(out, job);
+            claim::write_intent(out, *intent);
+        }),
+        QueueRequest::Hold(job_hold, job) => frame(hold::HOLD_REQUEST_FIELD_COUNT + 1, request::HOLD_JOB, |out| {
+            hold::write(out, job_hold);
+            write_held_job(out, job);
+        }),
+    }
+}
+
+pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<QueueRequest, FrameError> {
+    match kind {
+        request::ENQUEUE => fields.read(2, |reader| {
+            Ok(QueueRequest::Enqueue(read_token(reader)?, reader.bounded_list(JOBS_PER_REQUEST_MAX, read_job_request)?))
+        }),
+        request::DEQUEUE => fields.read(2, |reader| {
+            Ok(QueueRequest::Dequeue(
+                read_token(reader)?,
+                reader.bounded_list(JOBS_PER_REQUEST_MAX, claim::read_job_id)?,
+            ))
+        }),
+        request::TURNS => fields.read(1, read_token).map(QueueRequest::Turns),
+        request::WAIT => fields.read(5, |reader| {
+            let (token, job) = (read_token(reader)?, read_job_request(reader)?);
+            let status = WaitStatus {
+                submitted_unix_micros: reader.uint()?,
+                reason: claim::read_reason(reader)?,
+                is_stuck: reader.bool()?,
+            };
+            Ok(QueueRequest::Wait(token, job, status))
+        }),
+        request::CLAIM_FOR_JOB => fields.read(8, |reader| {
+            Ok(QueueRequest::Claim(
+                reader.id()?,
+                claim::read(reader)?,
+                read_job_request(reader)?,
+                claim::read_intent(reader)?,
+            ))
+        }),
+        request::HOLD_JOB => fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1, |reader| {
+            Ok(QueueRequest::Hold(hold::read_for_job(reader)?, read_held_job(reader)?))
+        }),
+        kind => Err(FrameError::UnknownKind(kind)),
+    }
+}
+
+pub(super) fn encode_reply(reply: &QueueReply) -> Vec<u8> {
+    match reply {
+        QueueReply::Turns(ids) => frame(1, reply::TURNS, |out| write_ids(out, ids)),
+        QueueReply::Position(position) => frame(2, reply::POSITION, |out| {
+            out.bool(position.has_turn);
+            out.uint(position.ahead);
+        }),
+        QueueReply::Claimed(answer, details) => frame(4, reply::DETAILED_ANSWER, |out| {
+            claim::write_answer(out, *answer);
+            claim::write_answer_details(out, *details);
+        }),
+        QueueReply::Held(answer, max_job_time) => frame(hold::ANSWER_FIELD_COUNT + 1, reply::JOB_HELD, |out| {
+            hold::write_answer(out, *answer);
+            out.optional_uint(*max_job_time);
+        }),
+        QueueReply::Full(limit) => frame(1, reply::QUEUE_FULL, |out| out.uint(*limit)),
+    }
+}
+
+pub(super) fn decode_reply(kind: u64, fields: FrameFieldReader<'_>) -> Result<QueueReply, FrameError> {
+    match kind {
+        reply::TURNS => fields
+            .read(1, |reader| reader.bounded_list(WAITING_JOBS_PER_USER_MAX, claim::read_job_id))
+            .map(QueueReply::Turns),
+        reply::POSITION => fields.read(2, |reader| {
+            Ok(QueueReply::Position(QueuePosition { has_turn: reader.bool()?, ahead: reader.uint()? }))
+        }),
+        reply::DETAILED_ANSWER => fields.read(4, |reader| {
+            Ok(QueueReply::Claimed(claim::read_answer(reader)?, claim::read_answer_details(reader)?))
+        }),
+        reply::JOB_HELD => fields.read(hold::ANSWER_FIELD_COUNT + 1, |reader| {
+            Ok(QueueReply::Held(hold::read_answer_for_job(reader)?, reader.optional_uint()?))
+        }),
+        reply::QUEUE_FULL => fields.read(1, Reader::uint).map(QueueReply::Full),
+        kind => Err(FrameError::UnknownKind(kind)),
+    }
+}
+
+fn read_token(reader: &mut Reader<'_>) -> Result<ProcessToken, CborError> {
+    reader.uint().map(ProcessToken)
+}
+
+fn write_ids(out: &mut Writer, ids: &[JobId]) {
+    out.array_header(ids.len());
+    ids.iter().for_each(|id| out.uint(id.as_u64()));
+}
+
+fn read_label(reader: &mut Reader<'_>) -> Result<String, CborError> {
+    let label = reader.text()?;
+    if is_valid_label(label) { Ok(label.to_owned()) } else { Err(CborError::OutOfRange) }
+}
+
+/// Three fields.
+fn write_resources(out: &mut Writer, resources: Resources) {
+    out.uint(resources.gpus);
+    out.uint(resources.cpus);
+    out.uint(resources.memory_mib);
+}
+
+fn read_resources(reader: &mut Reader<'_>) -> Result<Resources, CborError> {
+    Ok(Resources { gpus: reader.uint()?, cpus: reader.uint()?, memory_mib: reader.uint()? })
+}
+
+fn write_job_request(out: &mut Writer, job: &JobRequest) {
+    out.array_header(JOB_REQUEST_FIELD_COUNT);
+    out.uint(job.id.as_u64());
+    out.text(&job.label);
+    write_resources(out, job.resources);
+    out.uint(job.min_free_memory_mib);
+    out.uint(job.hosts);
+    out.optional_uint(job.time_limit_seconds);
+    out.uint(job.age_seconds);
+    out.uint(job.shape);
+}
+
+fn read_job_request(reader: &mut Reader<'_>) -> Result<JobRequest, CborError> {
+    reader.extensible_array(JOB_REQUEST_FIELD_COUNT, |reader| {
+        Ok(JobRequest {
+            id: claim::read_job_id(reader)?,
+            label: read_label(reader)?,
+            resources: read_resources(reader)?,
+            min_free_memory_mib: reader.uint()?,
+            hosts: reader.uint()?,
+            time_limit_seconds: reader.optional_uint()?,
+            age_seconds: reader.uint()?,
+            shape: reader.uint()?,
+        })
+    })
+}
+
+fn write_held_job(out: &mut Writer, job: &HeldJob) {
+    out.array_header(HELD_JOB_FIELD_COUNT);
+    out.uint(job.id.as_u64());
+    out.text(&job.label);
+    write_resources(out, job.resources);
+    out.uint(job.hosts);
+    out.optional_uint(job.time_limit_seconds);
+    out.uint(job.leader_pid);
+}
+
+fn read_held_job(reader: &mut Reader<'_>) -> Result<HeldJob, CborError> {
+    reader.extensible_array(HELD_JOB_FIELD_COUNT, |reader| {
+        Ok(HeldJob {
+            id: claim::read_job_id(reader)?,
+            label: read_label(reader)?,
+            resources: read_resources(reader)?,
+            hosts: reader.uint()?,
+            time_limit_seconds: reader.optional_uint()?,
+            leader_pid: reader.uint()?,
+        })
+    })
+}
