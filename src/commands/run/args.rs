@@ -11,9 +11,15 @@ use crate::commands::help;
 use crate::config::export::Export;
 use crate::config::values::{Count, WaitTime};
 use crate::launch::job::caller::environment::Variable;
+use crate::model::job::{JOB_LABEL_BYTES_MAX, is_valid_label};
+use crate::model::parse::{duration, number, size};
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon run -- make -j8", "Build on the best host."),
+    (
+        "peermon run --cpus 4 --memory 16G --time 2h -- ./simulate",
+        "Wait for four CPUs and 16 GB, and stop after two hours.",
+    ),
     ("peermon run --gpu 2x24G -- python train.py", "Wait for two GPUs with 24 GB each."),
     ("peermon run --gpu 1 -t", "Open a shell with a reserved GPU."),
     ("peermon run --gpu 1 -L 8888:localhost:8888 -- jupyter lab", "Reach a notebook at localhost:8888."),
@@ -22,7 +28,7 @@ const EXAMPLES: &[(&str, &str)] = &[
         "parallel -j8 peermon run --gpu 1 -- python train.py --seed {} ::: {1..100}",
         "Run 100 jobs, eight at a time, each on its own GPU.",
     ),
-    ("peermon run --gpu 1 -- sh -c 'nohup python -u train.py >log 2>&1 &'", "Start a job that outlives its caller."),
+    ("peermon run --detach --gpu 1 --time 8h --name bert -- python train.py", "Queue a job, print its id and return."),
 ];
 
 /// `peermon run`
@@ -33,12 +39,25 @@ pub struct RunArgs {
     /// Allocate a terminal; without COMMAND, run your shell
     #[arg(short = 't', long, conflicts_with = "num")]
     pub terminal: bool,
+    /// Print the job's id and return; the job survives logout
+    #[arg(long, conflicts_with_all = ["terminal", "forwards"])]
+    pub detach: bool,
+    /// Write a detached job's output to FILE [default: peermon-ID.out]
+    #[arg(long, value_name = "FILE", requires = "detach")]
+    pub log: Option<PathBuf>,
     /// Forward a local port to the job's host, as ssh -L does; may be repeated
     #[arg(short = 'L', value_name = "PORT:HOST:HOSTPORT")]
     pub forwards: Vec<OsString>,
     /// Start one copy on each of N hosts, all or none, with the variables that torchrun needs
     #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
+    /// End the job after it has run for TIME, such as 30m or 8h [default: the host's limit]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time_limit)]
+    pub time: Option<u32>,
+    /// Lower the job's priority by N, from 0 to 19
+    #[arg(long, value_name = "N", default_value = "0", allow_hyphen_values = true, value_parser = parse_nice)]
+    #[arg(hide_short_help = true)]
+    pub nice: u8,
     /// Wait at most TIME for a host, such as 10m [default: no limit]
     #[arg(long, value_name = "TIME", num_args = 0..=1)]
     pub wait: Option<Option<WaitTime>>,
@@ -59,6 +78,16 @@ pub struct JobArgs {
     /// The command and its arguments; no shell interprets them
     #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
     pub command: Vec<OsString>,
+    /// Reserve N CPUs on each host, and set OMP_NUM_THREADS and its relatives
+    #[allow(clippy::doc_markdown, reason = "this is help text")]
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = parse_cpus)]
+    pub cpus: Option<u16>,
+    /// Reserve SIZE of memory on each host, such as 16G
+    #[arg(long, value_name = "SIZE", allow_hyphen_values = true, value_parser = parse_memory_mib)]
+    pub memory: Option<u32>,
+    /// Show the job as NAME in 'peermon jobs'
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
+    pub name: Option<String>,
     /// Run in DIR [default: the current directory]
     #[arg(long, value_name = "DIR")]
     pub chdir: Option<PathBuf>,
@@ -68,7 +97,7 @@ pub struct JobArgs {
     /// Pass all of the environment, or a minimal set: auto, all or minimal [default: auto]
     #[arg(long, value_name = "MODE")]
     pub export: Option<Export>,
-    /// Kill the job if it is still running TIME after a signal
+    /// Kill the job if it is still running TIME after a signal or its time limit
     #[arg(long, value_name = "TIME", default_value = "5s", hide_short_help = true)]
     pub grace: WaitTime,
     /// Show the candidate hosts and the one chosen
@@ -95,4 +124,36 @@ pub struct JobArgs {
     /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
+}
+
+/// Returns seconds. A bare number is refused, because Slurm reads it as minutes and peermon's other options as seconds.
+fn parse_time_limit(text: &str) -> Result<u32, String> {
+    if number(text).is_some_and(|bare| bare > 0.0) {
+        return Err(format!("'{text}' has no unit; did you mean {text}m or {text}h?"));
+    }
+    let limit = duration::parse(text).map_err(|error| error.to_string())?;
+    let seconds = u32::try_from(limit.as_millis().div_ceil(1000)).map_err(|_| format!("'{text}' is too long"))?;
+    if limit.as_secs() == 0 { Err(format!("'{text}' is less than a second")) } else { Ok(seconds) }
+}
+
+fn parse_cpus(text: &str) -> Result<u16, String> {
+    let cpus = text.trim().parse().ok().filter(|cpus| *cpus > 0);
+    cpus.ok_or_else(|| format!("'{text}' is not a number of CPUs (1 to {})", u16::MAX))
+}
+
+fn parse_memory_mib(text: &str) -> Result<u32, String> {
+    let bytes = size::parse_memory(text).map_err(|error| error.to_string())?;
+    let mib = u32::try_from(bytes.div_ceil(1 << 20)).map_err(|_| format!("'{text}' is too large"))?;
+    if mib == 0 { Err("omit --memory to reserve none".to_owned()) } else { Ok(mib) }
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    let is_valid = !text.trim().is_empty() && is_valid_label(text);
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or_else(|| format!("expected 1 to {JOB_LABEL_BYTES_MAX} bytes of printable text"))
+}
+
+pub(crate) fn parse_nice(text: &str) -> Result<u8, String> {
+    text.parse().ok().filter(|nice| *nice <= 19).ok_or_else(|| format!("'{text}' is not a number from 0 to 19"))
 }

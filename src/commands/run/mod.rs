@@ -15,7 +15,7 @@ use crate::launch::job::caller::terminal;
 use crate::launch::launcher::add_port_hint;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use args::RunArgs;
-use prepare::{JobLaunchMode, exit_timeout_after_signal, prepare_job};
+use prepare::{exit_timeout_after_signal, prepare_run};
 
 /// Runs the job and exits with its status. Returns only if peermon itself fails.
 pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
@@ -26,12 +26,7 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let host_count = args.num.map(|Count(count)| count as usize);
-    let (mut plan, launcher) = prepare_job(
-        &args.job,
-        args.lost_after,
-        host_count.map_or(JobLaunchMode::Single, JobLaunchMode::Ranks),
-        console,
-    )?;
+    let (mut plan, launcher) = prepare_run(args, console)?;
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {
@@ -48,8 +43,9 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let rank_layout = host_count
         .map_or(JobRankMode::Single, |_| JobRankMode::Ranks { gpus_per_host: gpus.map(|request| request.count) });
     let wait_limit = to_wait_limit((!args.no_wait).then_some(args.wait.flatten()));
-    let gpu_requester =
-        ReservationRequester::new(gpus, wait_limit, ReservationPurpose::Job).with_host_count(host_count.unwrap_or(1));
+    let gpu_requester = ReservationRequester::new(gpus, wait_limit, ReservationPurpose::Job)
+        .with_host_count(host_count.unwrap_or(1))
+        .with_job(plan.request.clone());
     let signals =
         SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_failure("handle signals"))?;
     let status = foreground::run(&plan, rank_layout, launcher, gpu_requester, &signals)?;

@@ -5,19 +5,22 @@ use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit, rlim_t, setrlimit};
 
-use super::args::JobArgs;
+use super::args::{JobArgs, RunArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::config::values::WaitTime;
+use crate::config::values::{Count, MemorySize, WaitTime};
 use crate::launch::job::caller::environment::{self, CallerEnvironment};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::frames::{self, JobRole, JobSpec};
 use crate::launch::launcher::Launcher;
+use crate::launch::reserve::request_shape;
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::options::SshOptions;
+use crate::model::job::{JobId, JobRequest, Resources};
 use crate::model::parse::size;
+use crate::os::entropy;
 use crate::scheduler::placement::Policy;
 
 /// Three heartbeats.
@@ -35,6 +38,21 @@ pub(crate) enum JobLaunchMode {
     Single,
     Ranks(usize),
     Workers,
+}
+
+/// [`prepare_job`] for `run`.
+pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(JobPlan, Launcher<'a>), Failure> {
+    let launch_mode = args.num.map_or(JobLaunchMode::Single, |Count(count)| JobLaunchMode::Ranks(count as usize));
+    let (mut plan, launcher) = prepare_job(&args.job, args.lost_after, launch_mode, console)?;
+    plan.spec.nice = args.nice;
+    plan.request.time_limit_seconds = args.time;
+    // A host's max_job_time decides whether it can serve the job.
+    plan.request.shape ^= u64::from(args.time.unwrap_or(0));
+    // Counting promised memory would turn a request that cannot wait into a failure.
+    if let Some(MemorySize(bytes)) = args.job.choose.mem_free.filter(|_| !args.no_wait) {
+        plan.request.min_free_memory_mib = u32::try_from(bytes.div_ceil(1 << 20)).unwrap_or(u32::MAX);
+    }
+    Ok((plan, launcher))
 }
 
 /// Call this first, because it may execute the program again to hide the values of `--env`.
@@ -84,9 +102,11 @@ pub(crate) fn prepare_job<'a>(
         process: None,
         terminal: None,
         hide_reserved_gpus: None,
+        ticket_without_gpus: None,
     };
     let plan = JobPlan {
         spec,
+        request: build_request(args, launch_mode, &query),
         context,
         export: args.export.or(query.settings.files.ssh.export).unwrap_or_default(),
         daemon: query.daemon.clone(),
@@ -106,6 +126,28 @@ pub(crate) fn prepare_job<'a>(
     Ok((plan, launcher))
 }
 
+fn build_request(args: &JobArgs, launch_mode: JobLaunchMode, query: &HostQuery) -> JobRequest {
+    let resources = Resources {
+        gpus: args.choose.gpu.as_ref().map_or(0, |request| u8::try_from(request.count).unwrap_or(u8::MAX)),
+        cpus: args.cpus.unwrap_or(0),
+        memory_mib: args.memory.unwrap_or(0),
+    };
+    let hosts = match launch_mode {
+        JobLaunchMode::Ranks(count) => u16::try_from(count).unwrap_or(u16::MAX),
+        JobLaunchMode::Single | JobLaunchMode::Workers => 1,
+    };
+    JobRequest {
+        id: JobId::from_random(entropy::random_u64()),
+        label: args.name.clone().unwrap_or_default(),
+        resources,
+        min_free_memory_mib: 0,
+        hosts,
+        time_limit_seconds: None,
+        age_seconds: 0,
+        shape: request_shape(query, resources, hosts),
+    }
+}
+
 /// The time from a signal until the command exits, whatever it is waiting for.
 pub(crate) fn exit_timeout_after_signal(plan: &JobPlan) -> Duration {
     plan.spec.grace.saturating_add(SHUTDOWN_MARGIN)
@@ -118,11 +160,12 @@ fn reject_value_after_cpu_or_mem(args: &JobArgs) -> Result<(), Failure> {
         return Ok(());
     };
     let is_count = value.parse::<u32>().is_ok();
-    let (flag, option) = match (args.choose.mem, args.choose.cpu) {
-        (_, true) if is_count || !args.choose.mem => ("--cpu (-c)", "--cores"),
-        (true, _) => ("--mem (-m)", "--mem-free"),
+    let (flag, reserve_option, filter_option) = match (args.choose.mem, args.choose.cpu) {
+        (_, true) if is_count || !args.choose.mem => ("--cpu (-c)", "--cpus", "--cores"),
+        (true, _) => ("--mem (-m)", "--memory", "--mem-free"),
         (false, _) => return Ok(()),
     };
     let message = format!("{flag} takes no value, so '{value}' would be the command");
-    Err(Failure::new(Exit::Usage, message, format_args!("did you mean '{option} {value}'?")))
+    let hint = format!("did you mean '{reserve_option} {value}'? To reserve nothing, use '{filter_option} {value}'");
+    Err(Failure::new(Exit::Usage, message, hint))
 }

@@ -14,7 +14,8 @@ use crate::cli::render::{self, table};
 use crate::config::values::Count;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::caller::bootstrap;
-use crate::launch::job::ticket::ReservationTicket;
+use crate::launch::job::find_daemon::DaemonLocator;
+use crate::launch::job::ticket::{ReservationTicket, plain_job};
 use crate::launch::launcher::{Connection, HostSelection, Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
@@ -105,8 +106,9 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     let mut gpu_requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
     let Connection { host, grant, ssh, .. } = launcher.connect_to_best_hosts(&mut gpu_requester)?.remove(0);
     let gpu_command_wrapper = grant.and_then(|grant| {
-        let ticket = ReservationTicket::new(host.id, grant, args.gpu_uuid, &launcher.query.daemon)?;
         let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
+        let daemon = DaemonLocator::new(host.id, &launcher.query.daemon);
+        let ticket = ReservationTicket::new(daemon, plain_job(gpu_requester.job_id()), Some(grant), args.gpu_uuid);
         console.info(format_args!("{}: {devices}", host.name));
         Some(move |command: &[OsString]| bootstrap::command_holding_reservation(&ticket, &devices, command))
     });

@@ -5,11 +5,11 @@ use std::ffi::OsString;
 use clap::Args;
 
 use crate::commands::help;
-use crate::commands::run::args::JobArgs;
+use crate::commands::run::args::{JobArgs, parse_nice};
 use crate::config::values::WaitTime;
 
 const EXAMPLES: &[(&str, &str)] = &[
-    ("peermon workers -n 8 --mem-free 8G -- ./worker", "Keep eight workers running."),
+    ("peermon workers -n 8 --memory 8G -- ./worker", "Keep eight workers running."),
     (
         "peermon workers -n 4 --gpu 1 --retire ./checkpoint --grace 1m -- ./worker",
         "Reserve a GPU for each worker, and save its state before it leaves.",
@@ -45,8 +45,4 @@ pub struct WorkersArgs {
 
 fn parse_count(text: &str) -> Result<usize, String> {
     text.parse().map_err(|_| format!("'{text}' is not a number of hosts"))
-}
-
-fn parse_nice(text: &str) -> Result<u8, String> {
-    text.parse().ok().filter(|nice| *nice <= 19).ok_or_else(|| format!("'{text}' is not a number from 0 to 19"))
 }

@@ -36,7 +36,8 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
     plan.spec.nice = nice;
     plan.is_output_to_terminal = if json { console.is_stderr_terminal() } else { console.is_terminal() };
     let mut gpu_requester =
-        ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker);
+        ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker)
+            .with_job(plan.request.clone());
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
     gpu_requester.await_daemon(&launcher.query, console)?;
     let signals =

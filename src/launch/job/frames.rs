@@ -39,6 +39,7 @@ pub(crate) struct JobSpec {
     pub command: Vec<OsString>,
     pub directory: OsString,
     pub variables: Vec<(OsString, OsString)>,
+    /// The ticket of a job with GPUs.
     pub ticket: Option<ReservationTicket>,
     /// The job ends after this long without contact.
     pub lost_after: Duration,
@@ -56,6 +57,9 @@ pub(crate) struct JobSpec {
     /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
     #[serde(default)]
     pub hide_reserved_gpus: Option<DaemonLocator>,
+    /// The ticket of any other job. A supervisor of version 1 would fail if it were in [`JobSpec::ticket`].
+    #[serde(default)]
+    pub ticket_without_gpus: Option<ReservationTicket>,
 }
 
 impl JobSpec {
@@ -113,6 +117,8 @@ pub(crate) enum WorkerStopReason {
     Drained,
     Scaled,
     Shutdown,
+    /// Since version 2.
+    TimeLimit,
 }
 
 impl WorkerStopReason {
@@ -123,6 +129,7 @@ impl WorkerStopReason {
             Self::Drained => "drained",
             Self::Scaled => "scaled",
             Self::Shutdown => "shutdown",
+            Self::TimeLimit => "time_limit",
         }
     }
 
@@ -132,6 +139,7 @@ impl WorkerStopReason {
             Self::Drained => "the host is drained",
             Self::Scaled => "fewer workers are needed",
             Self::Shutdown => "shutting down",
+            Self::TimeLimit => "it has reached the time limit",
         }
     }
 }
@@ -174,6 +182,8 @@ pub(super) enum SupervisorMessage {
 pub(crate) enum JobEnd {
     Exited(i32),
     Signalled(i32),
+    /// The job was ended at its time limit. Since version 2.
+    TimeLimit,
     NoDirectory(String),
     SetupFailed(String),
     /// The host's daemon did not answer or hold the GPUs, but another attempt may succeed. Since version 2.

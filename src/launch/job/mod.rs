@@ -4,7 +4,7 @@
 //! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running.
 
 pub mod caller;
-mod find_daemon;
+pub mod find_daemon;
 pub mod frames;
 pub mod records;
 mod rendezvous;

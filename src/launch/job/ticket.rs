@@ -1,14 +1,15 @@
-//! The description of a grant that the caller passes to the target host.
+//! The description of a job and its grant that the caller passes to the target host.
 
 use serde::{Deserialize, Serialize};
 
 use super::find_daemon::DaemonLocator;
-use crate::client::DaemonSelector;
 use crate::launch::reserve::GrantedReservation;
-use crate::model::NodeId;
+use crate::model::Claim;
+use crate::model::job::{HeldJob, JobId, JobRequest, Resources};
 use crate::model::reservation::HoldReservationRequest;
+use crate::os::entropy;
 
-/// Describes a grant to the target host.
+/// Describes a job and its grant to the target host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReservationTicket {
     #[serde(flatten)]
@@ -20,23 +21,89 @@ pub(crate) struct ReservationTicket {
     pub count: u8,
     pub devices: u32,
     pub by_uuid: bool,
+    /// Older callers do not send it, and older targets ignore it.
+    #[serde(default = "job_of_older_caller")]
+    job: HeldJob,
+}
+
+fn job_of_older_caller() -> HeldJob {
+    plain_job(JobId::from_random(entropy::random_u64()))
+}
+
+/// A job on one host that has no name, amounts or time limit.
+pub(crate) fn plain_job(id: JobId) -> HeldJob {
+    HeldJob {
+        id,
+        label: String::new(),
+        resources: Resources::default(),
+        hosts: 1,
+        time_limit_seconds: None,
+        leader_pid: 0,
+    }
+}
+
+/// The job that `request` describes, without its amounts.
+pub(super) fn requested_job(request: &JobRequest) -> HeldJob {
+    let JobRequest { id, label, hosts, time_limit_seconds, .. } = request.clone();
+    HeldJob { label, hosts, time_limit_seconds, ..plain_job(id) }
 }
 
 impl ReservationTicket {
-    /// Returns `None` if the grant includes no GPUs.
-    pub fn new(
-        host: NodeId,
-        GrantedReservation { claim, gpu_mask: devices, .. }: GrantedReservation,
-        by_uuid: bool,
-        daemon: &DaemonSelector,
-    ) -> Option<Self> {
-        let (daemon, request, acceptable_gpus, count) =
-            (DaemonLocator::new(host, daemon), claim.request, claim.fitting, claim.count);
-        (devices != 0).then_some(Self { daemon, request, acceptable_gpus, count, devices, by_uuid })
+    /// The job gets the amounts of `grant`.
+    pub fn new(daemon: DaemonLocator, job: HeldJob, grant: Option<GrantedReservation>, by_uuid: bool) -> Self {
+        let job = HeldJob { resources: grant.map(|grant| grant.resources).unwrap_or_default(), ..job };
+        let request = grant.map_or_else(entropy::random_u64, |grant| grant.claim.request);
+        let (acceptable_gpus, count, devices) = grant
+            .filter(|grant| grant.gpu_mask & !Claim::JOB_SLOT != 0)
+            .map_or((0, 0, 0), |grant| (grant.claim.fitting, grant.claim.count, grant.gpu_mask));
+        Self { daemon, request, acceptable_gpus, count, devices, by_uuid, job }
+    }
+
+    /// Stands in for the ticket that an older caller sends only with GPUs.
+    pub(super) fn for_older_caller(daemon: DaemonLocator) -> Self {
+        Self::new(daemon, job_of_older_caller(), None, false)
+    }
+
+    /// The same job under a new request number, without its GPUs.
+    pub(super) fn without_gpus(&self) -> Self {
+        Self { request: entropy::random_u64(), acceptable_gpus: 0, count: 0, devices: 0, ..self.clone() }
+    }
+
+    pub fn has_gpus(&self) -> bool {
+        self.devices != 0
+    }
+
+    pub fn job_id(&self) -> JobId {
+        self.job.id
+    }
+
+    pub(super) fn resources(&self) -> Resources {
+        Resources { gpus: self.count, ..self.job.resources }
+    }
+
+    pub(super) fn has_cpus_or_memory(&self) -> bool {
+        self.job.resources.cpus > 0 || self.job.resources.memory_mib > 0
+    }
+
+    pub(super) fn time_limit_seconds(&self) -> Option<u32> {
+        self.job.time_limit_seconds
+    }
+
+    /// Lowers the time limit to `seconds`. Returns false if it is already that low.
+    pub(super) fn lower_time_limit(&mut self, seconds: u32) -> bool {
+        let is_lower = self.job.time_limit_seconds.is_none_or(|limit| seconds < limit);
+        if is_lower {
+            self.job.time_limit_seconds = Some(seconds);
+        }
+        is_lower
     }
 
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("only strings and numbers")
+    }
+
+    pub(super) fn held_job(&self, leader_pid: u32) -> HeldJob {
+        HeldJob { resources: self.resources(), leader_pid, ..self.job.clone() }
     }
 
     /// The request of a job that has not started yet.
@@ -50,5 +117,11 @@ impl ReservationTicket {
             running_on: 0,
             age_seconds: 0,
         }
+    }
+
+    /// The request of a running job, which also restores its reservation after a restart of the daemon.
+    pub(super) fn renewal_request(&self, age_seconds: u32) -> HoldReservationRequest {
+        let running_on = if self.has_gpus() { self.devices } else { Claim::JOB_SLOT };
+        HoldReservationRequest { running_on, age_seconds, ..self.hold_request() }
     }
 }

@@ -10,7 +10,10 @@ use procfs::process::{FDTarget, Process};
 /// Set in every job. Its value identifies the job.
 pub const JOB_ENV_VAR: &str = "PEERMON_JOB";
 
-/// Set in a job that has a reservation. Its value is the request number.
+/// Set in every job and GPU login. Its value is the id that `peermon jobs` shows.
+pub const JOB_ID_VAR: &str = "PEERMON_JOB_ID";
+
+/// Set in a job that has a holder. Its value is the request number.
 pub const RESERVATION_VAR: &str = "PEERMON_RESERVATION";
 
 /// Set to 1 in a background process. Neither it nor its descendants belong to a job.
@@ -21,7 +24,7 @@ pub const RESERVATION_PIPE_FD_MIN: RawFd = 100;
 
 /// Marks `command` as a background process. That process should call [`close_reservation_pipes`].
 pub fn exclude_from_jobs(command: &mut Command) -> &mut Command {
-    command.env_remove(JOB_ENV_VAR).env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1")
+    command.env_remove(JOB_ENV_VAR).env_remove(JOB_ID_VAR).env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1")
 }
 
 /// Closes the holder pipes that this process has inherited. Call it at startup, before opening many files.

@@ -5,11 +5,12 @@ use std::str::FromStr;
 use std::{fmt, fs, io};
 
 use procfs::process::{Process, Stat};
+use serde::{Deserialize, Serialize};
 
 use crate::os::to_io_error;
 
 /// A process's id and start time, which together are unique within a PID namespace. The text form is `PID.START`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProcessIdentity {
     /// The process id.
     pub pid: u32,
@@ -24,10 +25,11 @@ impl ProcessIdentity {
         Self::from_stat(&Process::new(pid.cast_signed()).ok()?.stat().ok()?)
     }
 
-    /// Returns `None` for a zombie.
+    /// Returns `None` for a zombie, unless only its main thread has exited.
     #[must_use]
     pub fn from_stat(stat: &Stat) -> Option<Self> {
-        (!matches!(stat.state, 'Z' | 'X')).then(|| Self { pid: stat.pid.cast_unsigned(), start_time: stat.starttime })
+        (!matches!(stat.state, 'Z' | 'X') || stat.num_threads > 1)
+            .then(|| Self { pid: stat.pid.cast_unsigned(), start_time: stat.starttime })
     }
 
     /// Whether this process, and not a later one with the same id, is running.

@@ -1,5 +1,6 @@
 //! Real jobs without root: loopback daemons with stand-in GPUs, and a stand-in for ssh that runs the command locally.
 
+mod amounts;
 mod fixture;
 mod gpus;
 mod ranks;

@@ -78,7 +78,7 @@ start_lab 1
 echo 'rm ~/.bashrc; kill -9 $(cat /tmp/lab/3/pid)' >~/.bashrc
 peermon run --gpu 1 -- sh -c 'echo once >>runs' 2>errors &
 job=$!
-eventually grep -q 'cannot hold the GPU reservation' errors
+eventually grep -q 'cannot hold the reservation' errors
 start_daemon 3
 wait $job
 same "$(<runs)" once

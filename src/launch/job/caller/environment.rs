@@ -31,13 +31,27 @@ const LOGIN_SESSION_VARS: &str = "HOME USER LOGNAME SHELL MAIL PWD OLDPWD SHLVL 
     INVOCATION_ID JOURNAL_STREAM NOTIFY_SOCKET PEERMON_SOCKET";
 
 /// Values that describe a job in which the caller itself runs.
-const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_RANK \
-    PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
+const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_CPUS \
+    PEERMON_RANK PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
     OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE";
 
 /// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
 const DISTRIBUTED_TRAINING_VARS: &str =
     "MASTER_ADDR MASTER_PORT PET_MASTER_* PET_NNODES PET_NODE_RANK PET_LOCAL_ADDR PET_NPROC_PER_NODE";
+
+/// Set in a job to the value of `--cpus`.
+const CPUS_VAR: &str = "PEERMON_CPUS";
+
+/// The variables that size the thread pools of common libraries, and whether each library falls back on the first.
+const THREAD_COUNT_VARS: [(&str, bool); 7] = [
+    ("OMP_NUM_THREADS", false),
+    ("MKL_NUM_THREADS", true),
+    ("OPENBLAS_NUM_THREADS", true),
+    ("BLIS_NUM_THREADS", true),
+    ("NUMEXPR_NUM_THREADS", true),
+    ("NUMBA_NUM_THREADS", false),
+    ("RAYON_NUM_THREADS", false),
+];
 
 /// Prefix of the variables into which [`hide_values_from_argv`] moves values. With it they cannot affect peermon or ssh.
 const HIDDEN_VALUE_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
@@ -112,7 +126,13 @@ impl CallerEnvironment {
                 || matches_variable_list(ENCLOSING_JOB_VARS, name)
                 || overrides_training_vars && matches_variable_list(DISTRIBUTED_TRAINING_VARS, name))
         };
-        let inherited = env::vars_os().filter(|(name, _)| is_forwardable(name)).collect();
+        let enclosing_cpus = env::var_os(CPUS_VAR);
+        let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
+            enclosing_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)
+        };
+        let inherited = env::vars_os()
+            .filter(|(name, value)| is_forwardable(name) && !is_set_by_enclosing_job(name, value))
+            .collect();
         let mut values = Vec::new();
         for Variable { name, value } in requested {
             let value = value
@@ -134,8 +154,8 @@ impl CallerEnvironment {
         Ok(Self { inherited, requested: values, process })
     }
 
-    /// The job's variables. A later entry overrides an earlier one.
-    pub fn variables(&self, inheritance: EnvInheritance) -> Vec<(OsString, OsString)> {
+    /// The variables of a job with `cpus` reserved CPUs. A later entry overrides an earlier one.
+    pub fn variables(&self, inheritance: EnvInheritance, cpus: u16) -> Vec<(OsString, OsString)> {
         let inherited = self.inherited.iter().filter(|(name, _)| match inheritance {
             EnvInheritance::Minimal => matches_variable_list(ALWAYS_FORWARDED_VARS, name),
             EnvInheritance::SearchPaths => {
@@ -143,7 +163,23 @@ impl CallerEnvironment {
             }
             EnvInheritance::All => true,
         });
-        inherited.chain(&self.requested).cloned().collect()
+        let mut variables = if cpus > 0 { self.thread_count_variables(cpus) } else { Vec::new() };
+        variables.extend(inherited.chain(&self.requested).cloned());
+        variables
+    }
+
+    /// Limits each library to `cpus` threads, unless the user has chosen its number.
+    fn thread_count_variables(&self, cpus: u16) -> Vec<(OsString, OsString)> {
+        let users_value = |name: &str| {
+            let mut variables = self.inherited.iter().chain(&self.requested);
+            variables.rfind(|(key, _)| key == name).map(|(_, value)| value.clone())
+        };
+        let has_openmp_count = users_value(THREAD_COUNT_VARS[0].0).is_some();
+        let counts = THREAD_COUNT_VARS.into_iter().filter_map(|(name, follows_openmp)| {
+            let default = || (!(follows_openmp && has_openmp_count)).then(|| cpus.to_string().into());
+            Some((name.into(), users_value(name).or_else(default)?))
+        });
+        counts.chain([(CPUS_VAR.into(), cpus.to_string().into())]).collect()
     }
 
     /// Whether `--env` chooses the job's GPUs.

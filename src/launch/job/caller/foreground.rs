@@ -66,7 +66,8 @@ pub(crate) fn run(
             result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.cancel_reservations(&mut reserver))?;
         let (host, outcome) = outcomes.remove(0);
         let start_failure = start_failures.record_and_classify_outcome(host.id, &outcome);
-        let has_run = matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)));
+        let has_run =
+            matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.

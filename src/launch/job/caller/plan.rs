@@ -18,14 +18,17 @@ use crate::facts::Gpus;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobRole, JobSpec};
-use crate::launch::job::ticket::ReservationTicket;
+use crate::launch::job::ticket::{ReservationTicket, requested_job};
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
+use crate::model::job::{HeldJob, JobId, JobRequest};
 
 /// What a command's jobs have in common.
 pub(crate) struct JobPlan {
     /// The parts of the job that do not depend on its host.
     pub spec: JobSpec,
+    /// What the job asks for on each host.
+    pub request: JobRequest,
     pub context: CallerEnvironment,
     pub export: Export,
     pub daemon: DaemonSelector,
@@ -53,8 +56,14 @@ pub(crate) struct PlacedJob {
 }
 
 impl JobPlan {
-    pub fn assign_to_host(
+    pub fn assign_to_host(&self, connection: Connection, role: JobRole) -> PlacedJob {
+        self.assign_job_to_host(self.request.id, connection, role)
+    }
+
+    /// Like [`JobPlan::assign_to_host`], for one of several jobs that share this plan.
+    pub fn assign_job_to_host(
         &self,
+        id: JobId,
         Connection { host, grant, ssh, is_name_trusted }: Connection,
         role: JobRole,
     ) -> PlacedJob {
@@ -62,7 +71,7 @@ impl JobPlan {
             if matches!(role, JobRole::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
         let transport = Transport::new(ssh, port_forwards, self.has_concurrent_logins);
         let inheritance = self.inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
-        let mut variables = self.context.variables(inheritance);
+        let mut variables = self.context.variables(inheritance, self.request.resources.cpus);
         if self.is_output_to_terminal && self.spec.terminal.is_none() {
             // Python would buffer its output, because it sees a pipe.
             variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
@@ -70,7 +79,9 @@ impl JobPlan {
         if let Some(terminal_type) = env::var_os("TERM").filter(|_| self.spec.terminal.is_some()) {
             variables.insert(0, ("TERM".into(), terminal_type));
         }
-        let ticket = grant.and_then(|grant| ReservationTicket::new(host.id, grant, self.gpus_by_uuid, &self.daemon));
+        let (daemon, job) = (DaemonLocator::new(host.id, &self.daemon), HeldJob { id, ..requested_job(&self.request) });
+        let ticket = ReservationTicket::new(daemon.clone(), job, grant, self.gpus_by_uuid);
+        let (ticket, ticket_without_gpus) = if ticket.has_gpus() { (Some(ticket), None) } else { (None, Some(ticket)) };
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
         let has_gpus = Gpus::from_host_including_unusable(&host).is_some_and(|gpus| !gpus.list.is_empty());
@@ -78,9 +89,10 @@ impl JobPlan {
         let spec = JobSpec {
             variables,
             ticket,
+            ticket_without_gpus,
             role,
             process: (inheritance == EnvInheritance::All).then_some(self.context.process),
-            hide_reserved_gpus: hides_gpus.then(|| DaemonLocator::new(host.id, &self.daemon)),
+            hide_reserved_gpus: hides_gpus.then_some(daemon),
             ..self.spec.clone()
         };
         let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
@@ -121,10 +133,13 @@ impl PlacedJob {
     pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
         let (host, console, start_message) = (self.host.name.clone(), self.console.clone(), self.start_message.clone());
         let has_terminal = self.spec.terminal.is_some();
+        let ticket = self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref());
         let protocol_v2_features = [
             (has_terminal, "allocate a terminal"),
             (self.spec.process.is_some(), "apply your umask and limits"),
             (self.spec.hide_reserved_gpus.is_some(), "hide reserved GPUs"),
+            (ticket.is_some_and(ReservationTicket::has_cpus_or_memory), "hold --cpus and --memory"),
+            (ticket.is_some_and(|ticket| ticket.time_limit_seconds().is_some()), "enforce --time"),
         ];
         let on_start = move |version, job: JobHandle| {
             let unsupported: Vec<_> =

@@ -13,6 +13,9 @@ use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::HostName;
 
+/// The exit code of a job that reached its time limit, as with timeout(1).
+pub(crate) const EXIT_TIME_LIMIT: i32 = 124;
+
 /// An exit code, and the error to print with it.
 #[derive(Debug)]
 pub(crate) struct JobStatus {
@@ -42,6 +45,11 @@ impl JobStatus {
         match outcome {
             JobOutcome::Ended(JobEnd::Exited(code)) => Self::from(code),
             JobOutcome::Ended(JobEnd::Signalled(signal)) => Self::from(signal.saturating_add(128)),
+            JobOutcome::Ended(JobEnd::TimeLimit) => {
+                let message = format!("{program} was ended on {host}, because it reached its time limit");
+                let hint = "--time sets the limit, up to the host's max_job_time";
+                Self { code: EXIT_TIME_LIMIT, failure: Some(Failure::new(Exit::Failed, message, hint)) }
+            }
             JobOutcome::Cancelled(signal) => Self::from(128 + signal as i32),
             JobOutcome::Ended(JobEnd::NoDirectory(reason)) => {
                 let message = format!("cannot change to directory {} on {host}: {reason}", spec.directory.display());

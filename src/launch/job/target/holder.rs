@@ -1,28 +1,36 @@
-//! The holder: a detached process that renews a reservation until the job's last process has ended.
+//! The holder: a detached process that renews a job's reservation until its last process has ended.
+//!
+//! It also ends the job at its time limit, or when it is cancelled with `USR1` or `TERM`.
 
-use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::{self, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::sys::signal::Signal;
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
+use signal_hook::consts::{SIGTERM, SIGUSR1};
 
-use super::processes::{JobLeaderProcess, JobProcesses};
+use super::ending::{self, TIME_LIMIT_SIGNAL};
+use super::hold::DaemonAddress;
+use super::processes::JobProcesses;
 use super::wrong_gpu::WrongGpuCheck;
-use crate::client::{Client, DaemonEndpoint, DaemonLocation, DaemonSelector};
+use crate::cli::render::units::format_duration;
+use crate::client::Client;
 use crate::config::Environment;
 use crate::config::client::read_settings_files;
-use crate::config::seeds::HostAddress;
 use crate::launch::job::ticket::ReservationTicket;
-use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
+use crate::model::Timestamp;
+use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
 use crate::os::process::background::{self, RESERVATION_PIPE_FD_MIN, RESERVATION_VAR};
+use crate::os::process::identity::ProcessIdentity;
 
 /// Well inside the grace period of a restarted daemon.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,20 +45,26 @@ pub(super) enum JobKind {
     Login,
 }
 
+/// How a job is run and ended.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct JobControl {
+    pub kind: JobKind,
+    /// Whether the job's first process is a supervisor, and not the user's shell.
+    pub is_supervised: bool,
+    /// Time from `TERM` to `KILL`.
+    pub grace: Duration,
+}
+
 /// The holder's instructions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ReservationHolderConfig {
     ticket: ReservationTicket,
-    kind: JobKind,
-    leader: JobLeaderProcess,
-    daemon: DaemonAddress,
+    control: JobControl,
+    /// The job's first process.
+    leader: ProcessIdentity,
+    /// `None` until the daemon has answered. Only a job that reserves nothing starts before that.
+    daemon: Option<DaemonAddress>,
     idle_timeout: Duration,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-enum DaemonAddress {
-    Unix(OsString),
-    Tcp(SocketAddr),
 }
 
 impl ReservationHolderConfig {
@@ -60,71 +74,28 @@ impl ReservationHolderConfig {
         background::exclude_from_jobs(&mut command);
         Ok(command)
     }
-
-    fn connect(&self) -> Option<Client> {
-        let endpoint = match &self.daemon {
-            DaemonAddress::Unix(path) => DaemonLocation::Socket(path.into()),
-            DaemonAddress::Tcp(address) => DaemonLocation::Tcp(HostAddress::Address(*address)),
-        };
-        Client::connect(&DaemonSelector::At(endpoint), &Environment::default()).ok()
-    }
-
-    /// Returns how long the GPUs have been idle, if the daemon answers.
-    fn renew_reservation(&self, age: Duration) -> Option<Duration> {
-        let age_seconds = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
-        let hold =
-            HoldReservationRequest { running_on: self.ticket.devices, age_seconds, ..self.ticket.hold_request() };
-        match self.connect()?.hold(hold).ok()? {
-            HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
-            HoldReservationAnswer::Settling
-            | HoldReservationAnswer::Unavailable
-            | HoldReservationAnswer::WrongDaemon => None,
-        }
-    }
-
-    fn warn_reservation_expired(&self) {
-        let idle = match self.idle_timeout.as_secs() {
-            seconds @ ..120 => format!("{seconds} seconds"),
-            seconds => format!("{} minutes", seconds / 60),
-        };
-        self.write_to_job_stderr(&format!(
-            "your GPU reservation has lapsed after {idle} without use. Other jobs may now get these GPUs."
-        ));
-    }
-
-    /// Writes a line to the error stream of the job's first process. After a logout there is none.
-    fn write_to_job_stderr(&self, message: &str) {
-        let flags = OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
-        let stream = OpenOptions::new().append(true).custom_flags(flags.bits()).open(self.leader.stderr_path());
-        if let Ok(mut stream) = stream
-            && self.leader.is_running()
-        {
-            // The terminal may be in raw mode and in the middle of a line.
-            let _ = stream.write_all(format!("\r\npeermon: {message}\r\n").as_bytes());
-        }
-    }
 }
 
 /// Starts a holder for this process and its descendants, and marks `command` as part of the job.
 pub(super) fn start_reservation_holder(
     ticket: ReservationTicket,
-    kind: JobKind,
-    daemon: &DaemonEndpoint,
+    control: JobControl,
+    daemon: Option<DaemonAddress>,
     command: &mut Command,
     warn: impl Fn(&str),
 ) -> io::Result<()> {
     command.env(RESERVATION_VAR, ticket.request.to_string());
-    let settings = read_settings_files(&Environment::of_process())
-        .inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
-    let idle_timeout = settings.ok().and_then(|(settings, _)| settings.ssh.gpu_idle_timeout);
+    let read_idle_timeout = || {
+        let settings = read_settings_files(&Environment::of_process())
+            .inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
+        settings.ok().and_then(|(settings, _)| settings.ssh.gpu_idle_timeout)
+    };
+    let idle_timeout = ticket.has_gpus().then(read_idle_timeout).flatten();
     let config = ReservationHolderConfig {
         ticket,
-        kind,
-        leader: JobLeaderProcess::this_process()?,
-        daemon: match daemon {
-            DaemonEndpoint::Unix(path) => DaemonAddress::Unix(std::path::absolute(path)?.into()),
-            DaemonEndpoint::Tcp(address) => DaemonAddress::Tcp(*address),
-        },
+        control,
+        leader: ProcessIdentity::from_pid(process::id()).ok_or_else(|| io::Error::other("/proc is not readable"))?,
+        daemon,
         idle_timeout: idle_timeout.map_or(DEFAULT_IDLE_TIMEOUT, |timeout| timeout.0),
     };
     let (reader, writer) = io::pipe()?;
@@ -149,26 +120,148 @@ pub(crate) fn spawn_detached_holder(config: &ReservationHolderConfig) -> io::Res
 pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Result<()> {
     // Otherwise `ps` and `top` would show the name "exe".
     nix::sys::prctl::set_name(c"peermon-hold")?;
+    let is_cancelled = Arc::new(AtomicBool::new(false));
+    for signal in [SIGUSR1, SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&is_cancelled))?;
+    }
     let mut job = JobProcesses::new(config.leader, config.ticket.request);
-    let started = clock::now();
-    config.renew_reservation(Duration::ZERO);
+    let mut holder = Holder::new(config.clone());
+    if config.daemon.is_some() {
+        holder.renew();
+    }
     io::stdout().write_all(b"\n")?;
-    let mut command_seen_at = started;
-    let mut wrong_gpu = WrongGpuCheck::new(started, config.ticket.devices);
     while job.wait_and_check_running(RENEWAL_INTERVAL) {
-        if let Some(warning) = wrong_gpu.run_if_due(&job, || config.connect()?.gpu_processes().ok()) {
-            config.write_to_job_stderr(&warning);
-        }
-        let (now, has_leader) = (clock::now(), config.leader.is_running());
-        let idle = config.renew_reservation(now.since(started));
-        if has_leader && config.kind == JobKind::Command {
-            command_seen_at = now;
-        } else if idle.is_some_and(|idle| idle.min(now.since(command_seen_at)) >= config.idle_timeout) {
-            config.warn_reservation_expired();
+        if holder.take_reached_time_limit() {
+            holder.end_job(&job, TIME_LIMIT_SIGNAL);
+        } else if is_cancelled.swap(false, Ordering::Relaxed) {
+            holder.write_to_job_stderr("the job was cancelled");
+            holder.end_job(&job, Signal::SIGUSR1);
+        } else if !holder.renew_and_check_gpus(&job) {
             break;
         }
     }
-    // A daemon that misses this notices that the processes have ended.
-    let _ = config.connect().map(|mut daemon| daemon.release(config.ticket.request));
+    holder.release();
     Ok(())
+}
+
+struct Holder {
+    config: ReservationHolderConfig,
+    started: Timestamp,
+    renewed_at: Timestamp,
+    command_seen_at: Timestamp,
+    has_reached_time_limit: bool,
+    wrong_gpu: WrongGpuCheck,
+}
+
+impl Holder {
+    fn new(config: ReservationHolderConfig) -> Self {
+        let now = clock::now();
+        Self {
+            wrong_gpu: WrongGpuCheck::new(now, config.ticket.devices),
+            config,
+            started: now,
+            renewed_at: now,
+            command_seen_at: now,
+            has_reached_time_limit: false,
+        }
+    }
+
+    fn connect(daemon: Option<&DaemonAddress>) -> Option<Client> {
+        daemon?.connect().ok()
+    }
+
+    /// Returns how long the GPUs have been idle, if the daemon holds them.
+    fn renew(&mut self) -> Option<Duration> {
+        self.renewed_at = clock::now();
+        let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
+        let age_seconds = u32::try_from(self.renewed_at.since(self.started).as_secs()).unwrap_or(u32::MAX);
+        // Either of the two ends the whole job when it is signalled.
+        let leader_pid = if control.is_supervised && leader.is_running() { leader.pid } else { process::id() };
+        let address = daemon.clone().or_else(|| DaemonAddress::of(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
+        let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
+        // Only the first answer counts: a new limit does not apply to running jobs.
+        if daemon.replace(address).is_none()
+            && let Some(notice) = reply.apply_max_job_time(ticket)
+        {
+            self.write_to_job_stderr(&notice);
+        }
+        match reply.answer? {
+            HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
+            HoldReservationAnswer::Settling
+            | HoldReservationAnswer::Unavailable
+            | HoldReservationAnswer::WrongDaemon => None,
+        }
+    }
+
+    /// Returns false if the holder has nothing left to do.
+    fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> bool {
+        let idle = self.renew();
+        if !self.config.ticket.has_gpus() {
+            return true;
+        }
+        let daemon = self.config.daemon.as_ref();
+        if let Some(warning) = self.wrong_gpu.run_if_due(job, || Self::connect(daemon)?.gpu_processes().ok()) {
+            self.write_to_job_stderr(&warning);
+        }
+        let now = clock::now();
+        if self.config.leader.is_running() && self.config.control.kind == JobKind::Command {
+            self.command_seen_at = now;
+        } else if idle.is_some_and(|idle| idle.min(now.since(self.command_seen_at)) >= self.config.idle_timeout) {
+            self.warn_reservation_lapsed();
+            if !self.config.ticket.has_cpus_or_memory() && self.config.ticket.time_limit_seconds().is_none() {
+                return false;
+            }
+            self.release();
+            self.config.ticket = self.config.ticket.without_gpus();
+            self.renew();
+        }
+        true
+    }
+
+    /// A daemon that misses this notices that the processes have ended.
+    fn release(&mut self) {
+        let client = Self::connect(self.config.daemon.as_ref());
+        let _ = client.map(|mut daemon| daemon.release(self.config.ticket.request));
+    }
+
+    /// Returns true once, after telling the user.
+    fn take_reached_time_limit(&mut self) -> bool {
+        let age = clock::now().since(self.started).as_secs();
+        let limit = self.config.ticket.time_limit_seconds().map(u64::from);
+        let Some(limit) = limit.filter(|limit| age >= *limit && !self.has_reached_time_limit) else { return false };
+        self.has_reached_time_limit = true;
+        self.write_to_job_stderr(&format!("the time limit of {} has been reached", format_duration(limit)));
+        true
+    }
+
+    fn end_job(&mut self, job: &JobProcesses, supervisor_signal: Signal) {
+        ending::end_job(job, self.config.leader, self.config.control, supervisor_signal, || {
+            if clock::now().since(self.renewed_at) >= RENEWAL_INTERVAL {
+                self.renew();
+            }
+        });
+    }
+
+    fn warn_reservation_lapsed(&self) {
+        let idle = match self.config.idle_timeout.as_secs() {
+            seconds @ ..120 => format!("{seconds} seconds"),
+            seconds => format!("{} minutes", seconds / 60),
+        };
+        self.write_to_job_stderr(&format!(
+            "your GPU reservation has lapsed after {idle} without use. Other jobs may now get these GPUs."
+        ));
+    }
+
+    /// Writes a line to the error stream of the job's first process. After a logout there is none.
+    fn write_to_job_stderr(&self, message: &str) {
+        let (leader, flags) = (self.config.leader, OFlag::O_NOCTTY | OFlag::O_NONBLOCK);
+        let stream =
+            OpenOptions::new().append(true).custom_flags(flags.bits()).open(format!("/proc/{}/fd/2", leader.pid));
+        if let Ok(mut stream) = stream
+            && leader.is_running()
+        {
+            // The terminal may be in raw mode and in the middle of a line.
+            let _ = stream.write_all(format!("\r\npeermon: {message}\r\n").as_bytes());
+        }
+    }
 }

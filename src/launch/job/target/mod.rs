@@ -4,6 +4,8 @@
 
 mod channel;
 mod descendants;
+mod ending;
+mod hold;
 pub mod holder;
 mod host_watch;
 mod processes;

@@ -3,59 +3,39 @@
 //! A process belongs to the job if it has the holder's pipe open, is in the leader's session, or has the marker in its
 //! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
 
+use std::collections::BTreeSet;
 use std::os::fd::AsFd;
+use std::path::Path;
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use procfs::process::{Process, Stat, all_processes};
-use serde::{Deserialize, Serialize};
+use procfs::process::{Stat, all_processes};
 
 use crate::os::clock;
-use crate::os::process::background::RESERVATION_VAR;
+use crate::os::process::background::{BACKGROUND_VAR, RESERVATION_VAR};
+use crate::os::process::identity::ProcessIdentity;
 
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
-/// The job's first process. The start time guards against a reused process id.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct JobLeaderProcess {
-    pid: i32,
-    started: u64,
-}
-
-impl JobLeaderProcess {
-    pub fn this_process() -> io::Result<Self> {
-        let stat = Process::myself().and_then(|process| process.stat()).map_err(io::Error::other)?;
-        Ok(Self { pid: stat.pid, started: stat.starttime })
-    }
-
-    pub fn stderr_path(self) -> String {
-        format!("/proc/{}/fd/2", self.pid)
-    }
-
-    pub fn is_running(self) -> bool {
-        is_running(self.pid, self.started)
-    }
-}
-
 /// Watches for the end of a job.
 #[derive(Debug)]
 pub(super) struct JobProcesses {
-    leader: JobLeaderProcess,
+    leader: ProcessIdentity,
     reservation_env_entry: String,
-    /// Id and start time of one process of the job. `/proc` is searched only when it ends.
-    watched_process: (i32, u64),
+    /// One process of the job. `/proc` is searched only when it ends.
+    watched_process: ProcessIdentity,
     poll_interval: Duration,
 }
 
 impl JobProcesses {
-    pub fn new(leader: JobLeaderProcess, request: u64) -> Self {
+    pub fn new(leader: ProcessIdentity, request: u64) -> Self {
         Self {
             leader,
             reservation_env_entry: format!("{RESERVATION_VAR}={request}"),
-            watched_process: (leader.pid, leader.started),
+            watched_process: leader,
             poll_interval: POLL_INTERVAL_MIN,
         }
     }
@@ -69,12 +49,11 @@ impl JobProcesses {
             return true;
         }
         while clock::now() < deadline {
-            if !is_running(self.watched_process.0, self.watched_process.1) {
+            if !self.watched_process.is_running() {
                 // One pass can miss a process that forks and exits while the pass runs.
-                let Some(next) = self.list_job_processes().next().or_else(|| self.list_job_processes().next()) else {
-                    return false;
-                };
-                self.watched_process = (next.pid, next.starttime);
+                let find = || self.list_job_processes().find_map(|stat| ProcessIdentity::from_stat(&stat));
+                let Some(next) = find().or_else(find) else { return false };
+                self.watched_process = next;
             }
             thread::sleep(self.poll_interval);
             self.poll_interval = (self.poll_interval * 2).min(POLL_INTERVAL_MAX);
@@ -84,11 +63,39 @@ impl JobProcesses {
 
     /// The processes that are in the leader's session or have the marker.
     pub fn list_job_processes(&self) -> impl Iterator<Item = Stat> {
-        let JobLeaderProcess { pid, started: start_time } = self.leader;
+        let ProcessIdentity { pid, start_time } = self.leader;
+        // Once the session has ended, another can get its id.
+        let is_id_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
+        let session = (!is_id_reused).then_some(pid.cast_signed());
         running_processes().filter(move |stat| {
-            stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.reservation_env_entry))
+            stat.starttime >= start_time
+                && (Some(stat.session) == session || has_variable(stat.pid, &self.reservation_env_entry))
         })
     }
+
+    /// All running processes of the job and of `known`, with their descendants, except peermon's background processes.
+    pub fn find_all(&self, known: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
+        let (pipe, background_marker) = (fs::read_link("/proc/self/fd/0"), format!("{BACKGROUND_VAR}=1"));
+        let listed: BTreeSet<i32> = self.list_job_processes().map(|stat| stat.pid).collect();
+        let (mut members, mut others): (Vec<Stat>, Vec<Stat>) = running_processes()
+            .filter(|stat| stat.starttime >= self.leader.start_time && !has_variable(stat.pid, &background_marker))
+            .partition(|stat| {
+                listed.contains(&stat.pid)
+                    || ProcessIdentity::from_stat(stat).is_some_and(|process| known.contains(&process))
+                    || pipe.as_ref().is_ok_and(|pipe| has_open(stat.pid, pipe))
+            });
+        let mut found = BTreeSet::new();
+        while let Some(parent) = members.pop() {
+            members.extend(others.extract_if(.., |stat| stat.ppid == parent.pid));
+            found.extend(ProcessIdentity::from_stat(&parent));
+        }
+        found
+    }
+}
+
+fn has_open(pid: i32, target: &Path) -> bool {
+    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    files.any(|file| fs::read_link(file.path()).is_ok_and(|link| link == target))
 }
 
 pub(super) fn has_variable(pid: i32, assignment: &str) -> bool {
@@ -97,16 +104,6 @@ pub(super) fn has_variable(pid: i32, assignment: &str) -> bool {
 }
 
 pub(super) fn running_processes() -> impl Iterator<Item = Stat> {
-    all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat()).filter(has_live_threads)
-}
-
-fn is_running(pid: i32, start_time: u64) -> bool {
-    Process::new(pid)
-        .and_then(|process| process.stat())
-        .is_ok_and(|stat| stat.starttime == start_time && has_live_threads(&stat))
-}
-
-/// A process whose main thread has exited shows as a zombie while its other threads run.
-fn has_live_threads(stat: &Stat) -> bool {
-    !matches!(stat.state, 'Z' | 'X') || stat.num_threads > 1
+    let processes = all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat());
+    processes.filter(|stat| ProcessIdentity::from_stat(stat).is_some())
 }

@@ -13,19 +13,24 @@ use crossbeam::channel::{Receiver, Sender};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{Pid, getsid};
+use nix::unistd::{Pid, alarm, getsid};
 
 use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
-use super::holder::JobKind;
+use super::ending::TIME_LIMIT_SIGNAL;
+use super::holder::{JobControl, JobKind};
 use super::host_watch::WorkerStopMonitor;
-use super::takeover::{TakeoverError, take_over_reservation};
+use super::takeover::{self, TakeoverError, take_over_reservation};
 use super::terminal;
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
 use crate::launch::job::rendezvous;
+use crate::launch::job::ticket::ReservationTicket;
 use crate::os::process::background::JOB_ENV_VAR;
 use crate::os::{clock, entropy};
+
+/// The supervisor ends the job this long after its time limit if the holder has not, because it was killed.
+const TIME_LIMIT_BACKSTOP_SECONDS: u32 = 3;
 
 /// A job whose command has started.
 pub(super) struct StartedJob {
@@ -47,7 +52,7 @@ pub(super) struct Streams {
 /// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
 pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Event>) -> Result<StartedJob, JobEnd> {
     let mut command = build_command(spec)?;
-    select_gpus(spec, &mut command, events)?;
+    hold_job(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
     if spec.nice != 0 && getsid(None) == Ok(Pid::this()) {
         // On kernels with autogroups, a process's nice value counts only within its session.
@@ -103,26 +108,42 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     Ok(command)
 }
 
-/// Takes over the job's reservation, or hides those of other jobs.
-fn select_gpus(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> Result<(), JobEnd> {
+/// Takes over the job's reservation, and hides those of other jobs if it has no GPUs.
+fn hold_job(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> Result<(), JobEnd> {
     if let Some(daemon) = &spec.hide_reserved_gpus
         && let Err(error) = hide_reserved_gpus(daemon, command)
     {
         warn(&format!("cannot hide the GPUs that other jobs have reserved: {error}"));
     }
-    let Some(ticket) = &spec.ticket else { return Ok(()) };
+    let Some(ticket) = find_ticket(spec) else { return Ok(()) };
     let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
+    let control = JobControl { kind, is_supervised: true, grace: spec.grace };
     let mut interruption = None;
-    let result = take_over_reservation(ticket, kind, command, warn, |delay| {
+    let result = take_over_reservation(ticket, control, command, warn, |delay| {
         interruption = sleep_unless_interrupted(events, delay).err();
         interruption.is_none()
     });
-    result.map_err(|error| match interruption {
+    let time_limit_seconds = result.map_err(|error| match interruption {
         Some(end) => end,
         None if spec.version >= 2 && (error.is_temporary() || matches!(error, TakeoverError::Expired)) => {
             JobEnd::NotReserved(error.to_string())
         }
         None => JobEnd::SetupFailed(error.to_string()),
+    })?;
+    if let Some(seconds) = time_limit_seconds {
+        alarm::set(seconds.saturating_add(TIME_LIMIT_BACKSTOP_SECONDS));
+    }
+    Ok(())
+}
+
+/// The job of an older caller is held too, so that it is listed and gets the host's time limit.
+fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
+    spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()).or_else(|| {
+        let daemon = match &spec.role {
+            JobRole::Worker { daemon, .. } => daemon.clone(),
+            JobRole::Single | JobRole::Rank { .. } => takeover::default_daemon()?,
+        };
+        Some(ReservationTicket::for_older_caller(daemon))
     })
 }
 
@@ -212,6 +233,9 @@ fn sleep_unless_interrupted(events: &Receiver<Event>, duration: Duration) -> Res
 fn fail_if_interrupted(event: &Event) -> Result<(), JobEnd> {
     match event {
         Event::Stop(signal) => Err(JobEnd::Signalled(*signal as i32)),
+        Event::Signal(TIME_LIMIT_SIGNAL) => {
+            Err(JobEnd::SetupFailed("the time limit was reached before the job started".to_owned()))
+        }
         Event::Signal(_) => Err(JobEnd::Signalled(Signal::SIGTERM as i32)),
         Event::Withdraw(reason) => Err(JobEnd::Declined(*reason)),
         Event::Disconnected => Err(JobEnd::SetupFailed("lost contact before the job started".to_owned())),

@@ -14,11 +14,12 @@ use crossbeam::channel::{Receiver, Sender, unbounded};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_bytes::ByteBuf;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
 use signal_hook::iterator::Signals;
 
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
 use super::descendants::{Descendants, ProcessScope, reap_child};
+use super::ending::{KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
 use super::setup::{self, StartedJob, Streams};
 use super::terminal;
 use crate::launch::job::frames::{
@@ -40,9 +41,6 @@ const TERMINAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The output that a failed command's helpers may still deliver to a slow reader: several times what their pipes hold.
 const OUTPUT_AFTER_FAILURE_MAX: usize = 1 << 20;
 
-/// Time for killed processes to end. Those of root, or in a hung file system, never do.
-const KILL_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Reads a job from standard input and supervises it.
 pub(crate) fn supervise() -> io::Result<()> {
     writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
@@ -51,7 +49,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
     }
     thread::spawn(channel::send_heartbeats);
-    let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
+    let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM, SIGUSR1, TIME_LIMIT_SIGNAL as i32])?;
     let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
     spawn_event_thread(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
     spawn_event_thread(&sender, move |_| {
@@ -76,6 +74,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         last_caller_frame_time: Some(clock::now()),
         open_output_count: 0,
         end: None,
+        has_reached_time_limit: false,
         phase: JobPhase::Running,
         last_report_thread: None,
     };
@@ -136,6 +135,7 @@ struct Supervisor {
     last_caller_frame_time: Option<Timestamp>,
     open_output_count: u8,
     end: Option<JobEnd>,
+    has_reached_time_limit: bool,
     phase: JobPhase,
     /// The thread that sends the latest report.
     last_report_thread: Option<JoinHandle<()>>,
@@ -152,6 +152,9 @@ impl Supervisor {
             self.advance_phase(clock::now());
         }
         self.drain_output();
+        if self.has_reached_time_limit && self.spec.version >= 2 {
+            self.end = Some(JobEnd::TimeLimit);
+        }
     }
 
     /// Moves to the next phase if it is due.
@@ -228,6 +231,7 @@ impl Supervisor {
             Ok(Event::Contact) => self.last_caller_frame_time = self.last_caller_frame_time.map(|_| clock::now()),
             Ok(Event::Disconnected) => self.last_caller_frame_time = None,
             Ok(Event::Stop(signal)) => self.stop_processes(ProcessScope::All, signal),
+            Ok(Event::Signal(TIME_LIMIT_SIGNAL)) => self.end_at_time_limit(),
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
@@ -272,6 +276,19 @@ impl Supervisor {
             JobRole::Rank { .. } if has_failed => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
             JobRole::Worker { .. } => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
             JobRole::Single | JobRole::Rank { .. } => {}
+        }
+    }
+
+    /// Does nothing if the job is already ending for another reason.
+    fn end_at_time_limit(&mut self) {
+        if self.phase != JobPhase::Running {
+            return;
+        }
+        self.has_reached_time_limit = true;
+        if matches!(self.spec.role, JobRole::Worker { .. }) && self.spec.version >= 2 {
+            self.withdraw_job(WorkerStopReason::TimeLimit);
+        } else {
+            self.stop_processes(ProcessScope::All, Signal::SIGTERM);
         }
     }
 

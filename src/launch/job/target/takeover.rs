@@ -1,36 +1,46 @@
-//! Takes over a grant on the target host, just before the job starts.
+//! Has the target's daemon hold a job and take over its grant, just before the job starts.
 
 use std::ffi::OsStr;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::process::{self, Command};
 use std::time::Duration;
 use std::{env, io, thread};
 
-use super::holder::{self, JobKind};
+use crossbeam::channel;
+
+use super::hold::{DaemonAddress, HoldReply};
+use super::holder::{self, JobControl, JobKind};
 use super::shell_warnings;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, DaemonSelector};
 use crate::launch::gpu_env::SelectedGpus;
-use crate::launch::job::find_daemon::FindDaemonError;
+use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::ticket::ReservationTicket;
 use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
+use crate::os::process::background::JOB_ID_VAR;
 
 /// Covers a restart of the daemon, its grace period and a slow first sample.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(25);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// How long a job that reserves nothing waits for a daemon that hangs. Its holder then keeps trying.
+const OPTIONAL_HOLD_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Time from `TERM` to `KILL` for a login, which has no `--grace`.
+const LOGIN_GRACE: Duration = Duration::from_secs(5);
+
 /// Why the job must not start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TakeoverError {
-    #[error("the GPU reservation expired before the login completed, and the GPUs are now taken")]
+    #[error("the reservation expired before the login completed, and its resources are now taken")]
     Expired,
-    #[error("cannot hold the GPU reservation: {0}")]
+    #[error("cannot hold the reservation: {0}")]
     Daemon(#[from] FindDaemonError),
-    #[error("cannot hold the GPU reservation: the host has no current GPU metrics")]
+    #[error("cannot hold the reservation: the host has no current metrics")]
     NoSample,
-    #[error("cannot hold the GPU reservation: {0}")]
+    #[error("cannot hold the reservation: {0}")]
     Client(#[from] ClientError),
-    #[error("cannot set up the GPUs: {0}")]
+    #[error("cannot set up the reservation: {0}")]
     Io(#[from] io::Error),
 }
 
@@ -41,37 +51,84 @@ impl TakeoverError {
     }
 }
 
-/// Reserves the GPUs for this process and its descendants, and restricts `command` to them. `pause` sleeps between
-/// attempts, and returns false to give up.
+/// A daemon that has answered the first hold request.
+struct FirstHold {
+    daemon: DaemonAddress,
+    reply: HoldReply,
+    /// The job's GPUs, with their slot mask.
+    gpus: Option<(u32, SelectedGpus)>,
+}
+
+/// Holds the job for this process and its descendants, and restricts `command` to its GPUs. `pause` sleeps between
+/// attempts, and returns false to give up. Returns the job's time limit in seconds.
 pub(super) fn take_over_reservation(
-    ticket: &ReservationTicket,
-    kind: JobKind,
+    mut ticket: ReservationTicket,
+    control: JobControl,
     command: &mut Command,
     warn: impl Fn(&str),
     mut pause: impl FnMut(Duration) -> bool,
-) -> Result<(), TakeoverError> {
+) -> Result<Option<u32>, TakeoverError> {
+    command.env(JOB_ID_VAR, ticket.job_id().to_string());
+    if ticket.resources().is_empty() {
+        return Ok(hold_without_resources(ticket, control, command, warn));
+    }
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
-    let (client, held_gpu_mask, devices) = loop {
-        match try_hold_reservation(ticket) {
+    let FirstHold { daemon, reply, gpus } = loop {
+        match try_hold_reservation(&ticket) {
             Err(error) if error.is_temporary() && clock::now() < deadline && pause(RETRY_DELAY) => {}
             result => break result?,
         }
     };
-    match held_gpu_mask {
-        Some(held_gpu_mask) => {
-            holder::start_reservation_holder(
-                ReservationTicket { devices: held_gpu_mask, ..ticket.clone() },
-                kind,
-                client.daemon(),
-                command,
-                &warn,
-            )?;
-            if held_gpu_mask != ticket.devices {
-                warn(&format!("the reservation expired during the login; using {devices} instead"));
-            }
-        }
-        None => warn("the host runs an older daemon; the GPUs are reserved only briefly"),
+    reply.apply_max_job_time(&mut ticket).inspect(|notice| warn(notice));
+    if reply.answer.is_none() {
+        warn("the host runs an older daemon; the resources are reserved only briefly");
     }
+    if let Some((held_gpu_mask, devices)) = &gpus {
+        if *held_gpu_mask != ticket.devices {
+            warn(&format!("the reservation expired during the login; using {devices} instead"));
+        }
+        ticket.devices = *held_gpu_mask;
+    }
+    let time_limit_seconds = ticket.time_limit_seconds();
+    holder::start_reservation_holder(ticket, control, Some(daemon), command, &warn)?;
+    if let Some((_, devices)) = gpus {
+        select_gpus(&devices, control.kind, command, warn)?;
+    }
+    Ok(time_limit_seconds)
+}
+
+/// Lists the job and limits its time, if possible. The job starts in any case.
+fn hold_without_resources(
+    mut ticket: ReservationTicket,
+    control: JobControl,
+    command: &mut Command,
+    warn: impl Fn(&str),
+) -> Option<u32> {
+    let copy = ticket.clone();
+    let daemon = try_briefly(move || try_hold_reservation(&copy).ok()).map(|hold| {
+        hold.reply.apply_max_job_time(&mut ticket).inspect(|notice| warn(notice));
+        hold.daemon
+    });
+    let time_limit_seconds = ticket.time_limit_seconds();
+    if let Err(error) = holder::start_reservation_holder(ticket, control, daemon, command, &warn) {
+        warn(&format!("'peermon jobs' may not list this job: {error}"));
+    }
+    time_limit_seconds
+}
+
+/// The daemon that a command on this host would use, for an older caller that does not name one.
+pub(super) fn default_daemon() -> Option<DaemonLocator> {
+    let host = try_briefly(|| Some(Client::find().ok()?.hosts().ok()?.own))?;
+    Some(DaemonLocator::new(host, &DaemonSelector::default()))
+}
+
+fn try_briefly<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
+    let (sender, result) = channel::bounded(1);
+    thread::spawn(move || sender.send(task()).is_ok());
+    result.recv_timeout(OPTIONAL_HOLD_TIMEOUT).ok()?
+}
+
+fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, warn: impl Fn(&str)) -> io::Result<()> {
     command.envs(devices.environment()?);
     if kind == JobKind::Login {
         shell_warnings::warn_if_startup_files_set_gpus(&warn);
@@ -101,8 +158,9 @@ pub(crate) fn exec_shell(
         thread::sleep(delay);
         true
     };
-    match take_over_reservation(ticket, kind, shell.args(arguments), &warn, pause) {
-        Ok(()) => shell.exec().into(),
+    let control = JobControl { kind, is_supervised: false, grace: LOGIN_GRACE };
+    match take_over_reservation(ticket.clone(), control, shell.args(arguments), &warn, pause) {
+        Ok(_) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
         Err(error @ TakeoverError::Daemon(FindDaemonError::OtherUser)) => {
             warn(&format!("{error}; the GPUs are reserved only briefly"));
@@ -112,17 +170,18 @@ pub(crate) fn exec_shell(
     }
 }
 
-/// Returns the daemon, the held GPUs (`None` with an older daemon) and their description.
-fn try_hold_reservation(ticket: &ReservationTicket) -> Result<(Client, Option<u32>, SelectedGpus), TakeoverError> {
-    let (mut client, local_host) = ticket.daemon.find_and_connect()?;
-    let held_gpu_mask = match client.hold(ticket.hold_request()) {
-        Ok(HoldReservationAnswer::Held { devices, .. }) => Some(devices),
-        Ok(HoldReservationAnswer::Settling) => return Err(TakeoverError::NoSample),
-        Ok(HoldReservationAnswer::Unavailable) => return Err(TakeoverError::Expired),
-        Ok(HoldReservationAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
-        Err(error) if error.is_from_older_daemon() => None,
-        Err(error) => return Err(error.into()),
+fn try_hold_reservation(ticket: &ReservationTicket) -> Result<FirstHold, TakeoverError> {
+    let (client, local_host) = ticket.daemon.find_and_connect()?;
+    let daemon = DaemonAddress::of(&client)?;
+    let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
+    let gpu_mask = match reply.answer {
+        Some(HoldReservationAnswer::Held { devices, .. }) => devices,
+        Some(HoldReservationAnswer::Settling) => return Err(TakeoverError::NoSample),
+        Some(HoldReservationAnswer::Unavailable) => return Err(TakeoverError::Expired),
+        Some(HoldReservationAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
+        None => ticket.devices,
     };
-    let devices = SelectedGpus::new(&local_host, held_gpu_mask.unwrap_or(ticket.devices), ticket.by_uuid);
-    Ok((client, held_gpu_mask, devices.ok_or(TakeoverError::NoSample)?))
+    let select = || SelectedGpus::new(&local_host, gpu_mask, ticket.by_uuid).ok_or(TakeoverError::NoSample);
+    let gpus = ticket.has_gpus().then(select).transpose()?.map(|devices| (gpu_mask, devices));
+    Ok(FirstHold { daemon, reply, gpus })
 }

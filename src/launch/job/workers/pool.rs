@@ -150,7 +150,7 @@ impl<'a> Pool<'a> {
             daemon: DaemonLocator::new(host.id, &query.daemon),
             retire: self.config.retire_command.clone(),
         };
-        let mut placed_job = self.config.plan.assign_to_host(connection, role);
+        let mut placed_job = self.config.plan.assign_job_to_host(reserver.job_id(), connection, role);
         placed_job.spec.variables.extend([
             ("PEERMON_WORKER".into(), id.as_str().into()),
             ("PEERMON_WORKER_HOST".into(), host.name.as_str().into()),

@@ -1,0 +1,70 @@
+//! Ends all processes of a job from its holder, when the job is cancelled or has reached its time limit.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::holder::{JobControl, JobKind};
+use super::processes::JobProcesses;
+use crate::os::clock;
+use crate::os::process::identity::ProcessIdentity;
+
+/// Tells a supervisor that its job has reached the time limit.
+pub(super) const TIME_LIMIT_SIGNAL: Signal = Signal::SIGALRM;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Time for killed processes to end. Those of root, or in a hung file system, never do.
+pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Sends `TERM` to the job's processes, and `KILL` after the grace period. A supervisor that is still running does that
+/// itself on `supervisor_signal`, so that it can report the end. `keep_holding` is called during the wait.
+pub(super) fn end_job(
+    job: &JobProcesses,
+    leader: ProcessIdentity,
+    JobControl { kind, is_supervised, grace }: JobControl,
+    supervisor_signal: Signal,
+    mut keep_holding: impl FnMut(),
+) {
+    let mut wait_while = |timeout: Duration, condition: &mut dyn FnMut() -> bool| {
+        let deadline = clock::now().after(timeout);
+        while condition() && clock::now() < deadline {
+            keep_holding();
+            thread::sleep(POLL_INTERVAL);
+        }
+    };
+    if is_supervised {
+        signal(leader, supervisor_signal);
+        // A worker's `--retire` command has a grace period of its own.
+        wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running());
+    }
+    let mut known = BTreeSet::from([leader]);
+    let mut signal_remaining = |signals: &[Signal]| {
+        // One pass can miss a process that forks and exits while the pass runs.
+        known = job.find_all(&known);
+        known = job.find_all(&known);
+        // A supervisor may still be delivering output to a slow reader.
+        let remaining: Vec<_> = known.iter().filter(|process| !is_supervised || **process != leader).collect();
+        for process in &remaining {
+            signals.iter().for_each(|number| signal(**process, *number));
+        }
+        !remaining.is_empty()
+    };
+    signal_remaining(&[Signal::SIGTERM, Signal::SIGCONT]);
+    if kind == JobKind::Login && !is_supervised {
+        // An interactive shell ignores TERM.
+        signal(leader, Signal::SIGHUP);
+    }
+    wait_while(grace, &mut || signal_remaining(&[]));
+    wait_while(KILL_TIMEOUT, &mut || signal_remaining(&[Signal::SIGKILL]));
+}
+
+/// Errors are ignored, because the process may end at any time.
+fn signal(process: ProcessIdentity, signal: Signal) {
+    if process.is_running() {
+        let _ = kill(Pid::from_raw(process.pid.cast_signed()), signal);
+    }
+}

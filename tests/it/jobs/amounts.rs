@@ -1,0 +1,85 @@
+//! `--cpus`, `--memory`, `--time`, `--nice` and `--name`: their values, and what the job sees of them.
+
+use super::fixture::{Caller, Cluster, wait_until_ended};
+use crate::support::daemon::Host;
+
+#[test]
+fn invalid_job_options_are_explained() {
+    let host = Host::new();
+    let long_name = format!("run --name {}", "x".repeat(49));
+    for (arguments, explanation) in [
+        ("run --time 30", "did you mean 30m or 30h?"),
+        ("run --time 1:30:00", "such as 30s, 10m or 1h30m"),
+        ("run --time 0s", "less than a second"),
+        ("run --time -1h", "such as 30s"),
+        ("run --time 99999w", "too long"),
+        ("run --cpus 0", "not a number of CPUs"),
+        ("workers -n 1 --cpus 1.5", "not a number of CPUs"),
+        ("run --memory 8", "did you mean 8G?"),
+        ("run --memory 0", "omit --memory"),
+        ("run --memory 5000T", "too large"),
+        ("run --nice 20", "from 0 to 19"),
+        (&long_name, "1 to 48 bytes"),
+        ("run --name a\u{1b}b", "printable"),
+        ("run --log out", "--detach"),
+        ("run --detach -t", "cannot be used with"),
+        ("run --detach -L 1:a:1", "cannot be used with"),
+        ("run --cpu 4", "did you mean '--cpus 4'?"),
+        ("run --mem 8G", "did you mean '--memory 8G'?"),
+        ("workers -n 1 --mem 8G", "did you mean '--memory 8G'?"),
+    ] {
+        let outcome = Caller::spawn(host.command(arguments).args(["--", "echo", "started"])).finish();
+        assert!(matches!(outcome.code, Some(2 | 125)) && outcome.stdout.is_empty(), "{arguments}: {outcome:?}");
+        assert!(outcome.stderr.contains(explanation), "{arguments}: {outcome:?}");
+    }
+}
+
+#[test]
+fn cpus_set_thread_counts_unless_the_user_has() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"echo "${OMP_NUM_THREADS--} ${MKL_NUM_THREADS--} ${RAYON_NUM_THREADS--} ${PEERMON_CPUS--}""#;
+    let enclosing_job = [("PEERMON_CPUS", "7"), ("OMP_NUM_THREADS", "7"), ("MKL_NUM_THREADS", "5")];
+    for (arguments, environment, expected) in [
+        ("run --cpus 2", &[][..], "2 2 2 2"),
+        ("run --cpus 2 --env MKL_NUM_THREADS=5", &[], "2 5 2 2"),
+        // MKL follows OpenMP's variable unless its own is set.
+        ("run --cpus 1 --export minimal", &[("OMP_NUM_THREADS", "5")], "5 - 1 1"),
+        ("run --cpus 1", &enclosing_job, "1 5 1 1"),
+        ("run", &enclosing_job, "- 5 - -"),
+    ] {
+        let mut command = cluster.shell(arguments, script);
+        command.env_remove("OMP_NUM_THREADS").env_remove("MKL_NUM_THREADS").env_remove("RAYON_NUM_THREADS");
+        let outcome = Caller::spawn(command.envs(environment.iter().copied())).finish();
+        assert_eq!(outcome.stdout.trim_end(), expected, "{arguments}: {outcome:?}");
+    }
+}
+
+#[test]
+fn job_gets_its_own_id_and_priority() {
+    let cluster = Cluster::start(&[0]);
+    let mut command = cluster.shell("run --nice 19 --name test --mem", "echo $PEERMON_JOB_ID $(nice)");
+    let outcome = Caller::spawn(command.env("PEERMON_JOB_ID", "outerjob")).finish();
+    let (id, nice) = outcome.stdout.split_once(' ').unwrap_or_else(|| panic!("{outcome:?}"));
+    assert!(id.len() == 8 && id != "outerjob", "{outcome:?}");
+    assert_eq!((nice, outcome.stderr.as_str()), ("19\n", ""));
+}
+
+#[test]
+fn time_limit_sends_term_and_then_kill() {
+    let cluster = Cluster::start(&[0]);
+    let script = "trap 'echo got TERM' TERM; setsid env -i sleep 120 >/dev/null 2>&1 & echo $!; \
+                  for _ in $(seq 120); do sleep 1; done";
+    let outcome = cluster.run("run --time 1s --grace 1s", script);
+    let lines: Vec<&str> = outcome.stdout.lines().collect();
+    assert_eq!((outcome.code, &lines[1..]), (Some(124), &["got TERM"][..]), "{outcome:?}");
+    assert!(outcome.stderr.contains("reached its time limit"), "{outcome:?}");
+    wait_until_ended(lines[0]);
+}
+
+#[test]
+fn time_limit_ends_processes_that_outlive_run() {
+    let cluster = Cluster::start(&[0]);
+    let outcome = cluster.run("run --time 2s", "setsid env -i sleep 300 >/dev/null 2>&1 & echo $!");
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    wait_until_ended(outcome.stdout.trim_end());
+}
