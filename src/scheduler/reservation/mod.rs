@@ -3,7 +3,6 @@
 //! A command's [`waiter`] sends claims through its daemon's [`forwarder`] to the [`ledger`] of the target host. Every daemon
 //! has both parts, joined in an [`endpoint`].
 
-mod credit;
 pub mod endpoint;
 pub mod forwarder;
 pub mod ledger;

@@ -304,6 +304,7 @@ impl Simulation {
         }
         for topic in topics {
             match topic {
+                SubscriptionTopic::Queue(_) => {}
                 SubscriptionTopic::Sample => {
                     self.schedule_event(30, Event::Sample(host));
                 }

@@ -2,15 +2,27 @@
 //!
 //! The caller works in rounds. It calls [`Waiter::build_claim`] for one host after another and repeats each claim until
 //! [`Waiter::interpret_answer`] gives a verdict. If the round brings too little, [`Waiter::end_round`] says how to continue.
+//!
+//! A request for several hosts takes all or none. After a failed round it only probes, while its chosen hosts set resources
+//! aside, and it asks for grants again once enough hosts are ready.
+
+mod set_aside;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use set_aside::SetAsideChoice;
+
+use crate::model::job::{AnswerDetails, ClaimIntent, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, WAITERS_AHEAD_MASK};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Number of hosts at which a request queues.
 pub const QUEUED_HOSTS_MAX: usize = 16;
+
+/// Resources stay set aside while the waiter and the host cannot reach each other for this long, because it may have taken
+/// hours to collect them.
+pub const SET_ASIDE_SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// A host that is silent for this long is skipped until the next round.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
@@ -78,6 +90,17 @@ pub struct Waiter {
     /// The end of the last round in which no host was settling.
     hosts_last_ready_at: Timestamp,
     answer_timeout: Duration,
+    host_count: usize,
+    /// Whether smaller requests could keep overtaking this one.
+    needs_set_aside: bool,
+    set_aside: SetAsideChoice,
+    is_probing: bool,
+    /// This round began by asking for grants, although it is probing now.
+    has_failed_to_take: bool,
+    /// The hosts that have granted the request in this round.
+    granting_hosts: Vec<NodeId>,
+    /// How many of them are older, and so cannot be probed.
+    older_ready_count: usize,
 }
 
 impl Waiter {
@@ -96,6 +119,24 @@ impl Waiter {
             open_claims,
             block_reasons: Vec::new(),
             answer_timeout: ANSWER_TIMEOUT,
+            host_count: 1,
+            needs_set_aside: false,
+            set_aside: SetAsideChoice::default(),
+            is_probing: false,
+            has_failed_to_take: false,
+            granting_hosts: Vec::new(),
+            older_ready_count: 0,
+        }
+    }
+
+    /// Describes the job: its number of hosts, and whether it asks for CPUs or memory.
+    #[must_use]
+    pub fn with_job(self, hosts: u16, has_amounts: bool) -> Self {
+        let is_large = hosts > 1 || self.gpus_per_host > 1 || has_amounts;
+        Self {
+            host_count: hosts.max(1).into(),
+            needs_set_aside: is_large && self.wait_limit != WaitLimit::None,
+            ..self
         }
     }
 
@@ -108,8 +149,8 @@ impl Waiter {
     /// changes in the ranking.
     #[must_use]
     pub fn choose_hosts_to_queue_at(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
-        ranked.sort_by_key(|host| !self.open_claims.contains_key(host));
-        ranked.truncate(QUEUED_HOSTS_MAX);
+        ranked.sort_by_key(|host| (!self.set_aside.is_chosen(*host), !self.open_claims.contains_key(host)));
+        ranked.truncate(QUEUED_HOSTS_MAX.max(self.host_count));
         ranked
     }
 
@@ -122,9 +163,23 @@ impl Waiter {
             count: self.gpus_per_host,
             waits: self.wait_limit != WaitLimit::None,
         };
+        if acceptable_gpus == 0 {
+            self.set_aside.withdraw(host);
+        }
         self.last_claim_at = now;
         self.open_claims.insert(host, claim);
         claim
+    }
+
+    /// What to send with the claim or cancellation that was just built for `host`.
+    #[must_use]
+    pub fn intent(&self, host: NodeId) -> ClaimIntent {
+        ClaimIntent { set_aside: self.set_aside.is_chosen(host), is_probe: self.is_probing }
+    }
+
+    /// Records the details of an answer. Call it before [`Waiter::interpret_answer`].
+    pub fn record_answer_details(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
+        self.set_aside.record_answer(now, host, details);
     }
 
     /// Interprets the answer to the last claim; pass `None` for silence or an error. Returns `None` to have it repeated.
@@ -134,14 +189,19 @@ impl Waiter {
         host: NodeId,
         answer: Option<ClaimAnswer>,
     ) -> Option<ClaimOutcome> {
+        let timeout = if self.is_probing { ANSWER_TIMEOUT } else { self.answer_timeout };
         let block_reason = match answer {
             Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.gpus_per_host) => {
+                self.granting_hosts.push(host);
                 return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
-            Some(ClaimAnswer::Open) => return Some(ClaimOutcome::Unreserved),
+            Some(ClaimAnswer::Open) => {
+                self.granting_hosts.push(host);
+                return Some(ClaimOutcome::Unreserved);
+            }
             Some(ClaimAnswer::NotNow(flags)) if flags & RETRY_SOON_BIT != 0 => BlockReason::Settling,
             Some(ClaimAnswer::NotNow(flags)) => BlockReason::Queued(flags & WAITERS_AHEAD_MASK),
-            Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < self.answer_timeout => return None,
+            Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < timeout => return None,
             Some(ClaimAnswer::Given(_)) | None => BlockReason::Silent,
         };
         self.block_reasons.push((block_reason, host));
@@ -150,6 +210,56 @@ impl Waiter {
 
     /// Returns the cancellations to send to the hosts that `is_selected` selects.
     pub fn cancel_claims(&mut self, keep_position: bool, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
+        self.granting_hosts.retain(|host| !is_selected(*host));
+        for host in self.open_claims.keys().filter(|host| is_selected(**host)) {
+            self.set_aside.withdraw(*host);
+        }
+        self.close_claims(keep_position, is_selected)
+    }
+
+    /// Returns the cancellations of this round's grants, which were too few. Their hosts keep the resources set aside.
+    pub fn return_partial_grants(&mut self) -> Vec<(NodeId, Claim)> {
+        let hosts = std::mem::take(&mut self.granting_hosts);
+        if !hosts.is_empty() {
+            self.extend_answer_timeout();
+        }
+        if self.needs_set_aside && self.host_count > 1 {
+            self.older_ready_count = hosts.iter().filter(|host| !self.set_aside.record_grant(**host)).count();
+            self.set_aside.choose(self.last_claim_at, self.host_count);
+            self.has_failed_to_take |= !self.is_probing;
+            self.is_probing = self.set_aside.has_answers();
+        }
+        self.close_claims(self.wait_limit != WaitLimit::None, |host| hosts.contains(&host))
+    }
+
+    /// Whether this round only asks which hosts are ready. It must then reach every candidate.
+    #[must_use]
+    pub fn is_probing(&self) -> bool {
+        self.is_probing
+    }
+
+    /// The hosts that are asked to set resources aside.
+    pub fn set_aside_hosts(&self) -> impl Iterator<Item = NodeId> {
+        self.set_aside.chosen_hosts()
+    }
+
+    /// Returns, once, a host that has stopped setting resources aside for this request.
+    pub fn take_expired_set_aside(&mut self) -> Option<NodeId> {
+        self.set_aside.expired_host.take()
+    }
+
+    /// Why this round has brought too little, if any host was asked.
+    #[must_use]
+    pub fn wait_reason(&self) -> Option<WaitReason> {
+        self.most_promising_host().map(|(block_reason, host)| match block_reason {
+            BlockReason::Silent => WaitReason::Unreachable,
+            BlockReason::Settling | BlockReason::Queued(_) => {
+                self.set_aside.reason(host).unwrap_or(WaitReason::Resources)
+            }
+        })
+    }
+
+    fn close_claims(&mut self, keep_position: bool, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
         let mut cancelled = Vec::new();
         self.open_claims.retain(|host, claim| {
             if is_selected(*host) {
@@ -185,6 +295,7 @@ impl Waiter {
         } else {
             CLAIM_RETRY_INTERVAL
         };
+        let delay = if self.plan_next_round(now) { Duration::ZERO } else { delay };
         let (limit, delay) = match self.wait_limit {
             WaitLimit::None => (retry_timeout_without_queue, HOST_NOT_READY_POLL_INTERVAL),
             // A short wait must not fail where no wait would succeed.
@@ -194,6 +305,23 @@ impl Waiter {
         };
         let remaining = limit.saturating_sub(now.since(self.started_at));
         (!remaining.is_zero()).then(|| remaining.min(delay))
+    }
+
+    /// Chooses the hosts for setting aside. Returns true if the probes found enough hosts ready.
+    fn plan_next_round(&mut self, now: Timestamp) -> bool {
+        let ready_count = self.set_aside.ready_count() + std::mem::take(&mut self.older_ready_count);
+        let has_failed_to_take = std::mem::take(&mut self.has_failed_to_take);
+        let are_enough_ready = self.is_probing && !has_failed_to_take && ready_count >= self.host_count;
+        if self.needs_set_aside {
+            self.set_aside.choose(now, self.host_count);
+            self.is_probing = self.host_count > 1 && self.set_aside.has_answers() && !are_enough_ready;
+        }
+        if are_enough_ready {
+            self.extend_answer_timeout();
+        }
+        self.set_aside.end_round();
+        self.granting_hosts.clear();
+        are_enough_ready
     }
 }
 
@@ -248,5 +376,51 @@ mod tests {
         waiter.build_claim(at_seconds(0), HOST, 1);
         let choose_hosts_to_queue_at = waiter.choose_hosts_to_queue_at((0..100).map(NodeId::from_u64).collect());
         assert!(choose_hosts_to_queue_at.contains(&HOST) && choose_hosts_to_queue_at.len() == QUEUED_HOSTS_MAX);
+    }
+
+    /// Plays a round in which host `n` refuses with the `n`th shortfall. Returns the pause and the chosen hosts.
+    fn refuse_all(waiter: &mut Waiter, second: i64, shortfalls: &[Option<u16>]) -> (Duration, Vec<u64>) {
+        let now = at_seconds(second);
+        for (host, shortfall) in (0..).map(NodeId::from_u64).zip(shortfalls.iter().copied()) {
+            waiter.build_claim(now, host, 1);
+            waiter.record_answer_details(now, host, AnswerDetails { reason: Some(WaitReason::Gpus), shortfall });
+            waiter.interpret_answer(now, host, Some(ClaimAnswer::NotNow(0)));
+        }
+        assert_eq!(waiter.return_partial_grants(), []);
+        (waiter.end_round(now).unwrap(), waiter.set_aside_hosts().map(NodeId::as_u64).collect())
+    }
+
+    #[test]
+    fn set_aside_host_is_kept_until_it_declines() {
+        let mut waiter = waiter(WaitLimit::Forever).with_job(1, true);
+        assert_eq!(refuse_all(&mut waiter, 0, &[Some(50), Some(25), None]).1, [1]);
+        assert_eq!(refuse_all(&mut waiter, 1, &[Some(5), Some(25), None]).1, [1]);
+        assert_eq!(refuse_all(&mut waiter, 2, &[Some(5), None, None]).1, [0]);
+        assert_eq!([(); 2].map(|()| waiter.take_expired_set_aside()), [Some(NodeId::from_u64(1)), None]);
+    }
+
+    #[test]
+    fn silent_set_aside_host_is_replaced_eventually() {
+        let mut waiter = waiter(WaitLimit::Forever).with_job(1, true);
+        assert_eq!(refuse_all(&mut waiter, 0, &[Some(50), Some(25)]).1, [1]);
+        assert_eq!(refuse_all(&mut waiter, 120, &[Some(50)]).1, [1]);
+        assert_eq!(refuse_all(&mut waiter, 121, &[Some(50)]).1, [0]);
+    }
+
+    #[test]
+    fn small_or_impatient_request_sets_nothing_aside() {
+        for (wait_limit, has_amounts) in [(WaitLimit::Forever, false), (WaitLimit::None, true)] {
+            assert_eq!(refuse_all(&mut waiter(wait_limit).with_job(1, has_amounts), 0, &[Some(25)]).1, [0_u64; 0]);
+        }
+    }
+
+    #[test]
+    fn multi_host_request_collects_the_first_ready_hosts() {
+        let mut waiter = waiter(WaitLimit::Forever).with_job(2, false);
+        assert_eq!(refuse_all(&mut waiter, 0, &[Some(25), Some(50), Some(75), Some(75)]).1, [0, 1]);
+        assert_eq!(refuse_all(&mut waiter, 1, &[Some(25), Some(50), Some(0), Some(75)]).1, [0, 2]);
+        assert!(waiter.is_probing());
+        assert_eq!(refuse_all(&mut waiter, 2, &[Some(25), Some(50), Some(0), Some(0)]), (Duration::ZERO, vec![2, 3]));
+        assert_eq!(waiter.intent(NodeId::from_u64(3)), ClaimIntent { set_aside: true, is_probe: false });
     }
 }

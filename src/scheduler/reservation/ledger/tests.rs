@@ -1,10 +1,24 @@
+mod amounts;
+mod fairness;
+mod restoring;
+mod setting_aside;
+
 use ClaimAnswer::{Given, NotNow};
 use proptest::prelude::*;
 
+use super::request::User;
 use super::*;
+use crate::model::job::{AnswerDetails, ClaimDetails, ClaimIntent, HeldJob, JobId, Resources, WaitReason};
+use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest, RETRY_SOON_BIT};
+use crate::model::{Claim, ClaimAnswer, NodeId};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+const LOGIN_HOST: NodeId = NodeId::from_u64(1);
+const IDLE_HOST: HostSample =
+    HostSample { cores: 4, load: 0.3, memory_total_mib: 16_384, memory_available_mib: 15_000 };
 
 fn at_seconds(seconds: u64) -> Timestamp {
-    Timestamp::from_micros(100_000_000).after(Duration::from_secs(seconds))
+    Timestamp::from_micros(1_000_000_000).after(Duration::from_secs(seconds))
 }
 
 /// The claim of an older client.
@@ -28,13 +42,14 @@ fn job_claim(waiter: u32) -> Claim {
 fn ledger_with_free_gpus(free: u32) -> ReservationLedger {
     let mut ledger = ReservationLedger::new(Timestamp::from_micros(0));
     ledger.record_gpu_sample(at_seconds(0), (0b1111, free));
+    ledger.record_host_sample(at_seconds(0), IDLE_HOST);
     ledger
 }
 
 impl ReservationLedger {
     /// Answers on a fresh sample.
     fn submit_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
-        self.record_gpu_sample(at_seconds(second), (self.all_gpus, self.free_gpus));
+        self.record_gpu_sample(at_seconds(second), (self.measured.all_gpus, self.measured.idle_gpus));
         self.answer_claim(at_seconds(second), NodeId::from_u64(host), claim)
     }
 
@@ -45,6 +60,100 @@ impl ReservationLedger {
             HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count: 1, running_on, age_seconds: 0 };
         self.hold(at_seconds(second), hold, ReservationOwner { uid: 1000, pid: Some(waiter), name: None })
     }
+}
+
+/// A job whose claims have details. Its number gives its age, and is the process id of its holder.
+#[derive(Clone)]
+struct TestJob {
+    number: u32,
+    claim: Claim,
+    details: ClaimDetails,
+}
+
+fn job(user: &str, number: u32, gpus: u8) -> TestJob {
+    let fitting = if gpus == 0 { Claim::JOB_SLOT } else { 0xffff };
+    let details = ClaimDetails {
+        user: user.to_owned(),
+        job: JobId::from_random(number.into()),
+        cpus: 0,
+        memory_mib: 0,
+        min_free_memory_mib: 0,
+        hosts: 1,
+        time_limit_seconds: None,
+        submitted_unix_micros: number.into(),
+        turn_unix_seconds: number.into(),
+        followers: 0,
+        intent: ClaimIntent::default(),
+    };
+    TestJob { number, claim: Claim { fitting, count: gpus.max(1), ..job_claim(number) }, details }
+}
+
+impl TestJob {
+    fn with(mut self, change: impl FnOnce(&mut ClaimDetails)) -> Self {
+        change(&mut self.details);
+        self
+    }
+
+    fn setting_aside(self) -> Self {
+        self.with(|details| details.intent.set_aside = true)
+    }
+
+    /// Claims on a fresh GPU sample.
+    fn ask(&self, ledger: &mut ReservationLedger, second: u64) -> (ClaimAnswer, AnswerDetails) {
+        ledger.record_gpu_sample(at_seconds(second), (ledger.measured.all_gpus, ledger.measured.idle_gpus));
+        ledger.answer_detailed_claim(at_seconds(second), LOGIN_HOST, self.claim, &self.details)
+    }
+
+    fn reason(&self, ledger: &mut ReservationLedger, second: u64) -> Option<WaitReason> {
+        self.ask(ledger, second).1.reason
+    }
+
+    /// Claims, and holds the grant if there is one.
+    fn start(&self, ledger: &mut ReservationLedger, second: u64) -> bool {
+        let Given(devices) = self.ask(ledger, second).0 else { return false };
+        assert_eq!(self.hold(ledger, second, 0, 0), held(devices & !Claim::JOB_SLOT));
+        true
+    }
+
+    fn hold(
+        &self,
+        ledger: &mut ReservationLedger,
+        second: u64,
+        running_on: u32,
+        age_seconds: u32,
+    ) -> HoldReservationAnswer {
+        let (request, acceptable_gpus) = (self.claim.request, self.claim.fitting & !Claim::JOB_SLOT);
+        let count = if acceptable_gpus == 0 { 0 } else { self.claim.count };
+        let hold = HoldReservationRequest {
+            host: NodeId::from_u64(0),
+            request,
+            acceptable_gpus,
+            count,
+            running_on,
+            age_seconds,
+        };
+        let owner = ReservationOwner { uid: 1000, pid: Some(self.number), name: Some(self.details.user.clone()) };
+        let job = HeldJob {
+            id: self.details.job,
+            label: String::new(),
+            resources: Resources { gpus: count, cpus: self.details.cpus, memory_mib: self.details.memory_mib },
+            hosts: self.details.hosts,
+            time_limit_seconds: None,
+            leader_pid: self.number,
+        };
+        ledger.hold_job(at_seconds(second), hold, owner, job)
+    }
+
+    fn end(&self, ledger: &mut ReservationLedger, second: u64) {
+        ledger.release_reservation(at_seconds(second), self.claim.request, 1000);
+    }
+}
+
+/// A host whose four GPUs are held by Ada's jobs 0 to 3.
+fn full_ledger() -> ReservationLedger {
+    let mut ledger = ledger_with_free_gpus(0b1111);
+    assert!((0..4).all(|number| job("ada", number, 1).start(&mut ledger, 0)));
+    ledger
 }
 
 fn held(devices: u32) -> HoldReservationAnswer {
@@ -69,20 +178,6 @@ fn impossible_request_does_not_block_others() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 5)), NotNow(0));
     assert_eq!(ledger.submit_claim(0, 2, claim(2, 1)), Given(1));
-}
-
-#[test]
-fn small_gpu_requests_do_not_overtake_a_large_one() {
-    let mut ledger = ledger_with_free_gpus(0b0011);
-    assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
-    assert_eq!(ledger.submit_claim(1, 2, queued_claim(2, 1)), NotNow(1));
-    assert_eq!(ledger.submit_claim(1, 3, claim(3, 1)), NotNow(2));
-    ledger.free_gpus = 0b0111;
-    assert_eq!(ledger.submit_claim(3, 2, queued_claim(2, 1)), NotNow(1));
-    assert_eq!(ledger.submit_claim(3, 1, queued_claim(1, 3)), Given(0b0111));
-    ledger.free_gpus = 0b1000;
-    assert_eq!(ledger.submit_claim(5, 3, claim(3, 1)), NotNow(1));
-    assert_eq!(ledger.submit_claim(6, 2, queued_claim(2, 1)), Given(0b1000));
 }
 
 #[test]
@@ -154,7 +249,7 @@ fn gpu_is_granted_only_with_a_recent_sample() {
     let mut ledger = ledger_with_free_gpus(0b11);
     assert_eq!(ledger.answer_claim(at_seconds(6), NodeId::from_u64(1), job_claim(1)), NotNow(RETRY_SOON_BIT));
     assert!(ledger.take_gpu_sample_request());
-    ledger.free_gpus = 0b10;
+    ledger.measured.idle_gpus = 0b10;
     assert_eq!(ledger.submit_claim(6, 1, job_claim(1)), Given(0b10));
 }
 
@@ -167,27 +262,6 @@ fn gpu_idle_time_is_measured_up_to_the_last_sample() {
     assert_eq!(ledger.attach_holder(500, 1, 1), HoldReservationAnswer::Held { devices: 1, idle_seconds: 20 });
 }
 
-/// Free GPUs are set aside only while a waiter's host has credit, which three GPUs use up in about 11 minutes.
-#[test]
-fn long_waiting_request_keeps_its_queue_priority() {
-    let mut ledger = ledger_with_free_gpus(0b0111);
-    for second in 0..7_200 {
-        assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
-        assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
-        let one_gpu_claim = claim(3, 1);
-        if let Given(_) = ledger.submit_claim(second, 3, one_gpu_claim) {
-            assert!(second > 1_200, "a small job overtook after {second} s");
-            let is_exhausted = |host| ledger.credits.is_exhausted(at_seconds(second), NodeId::from_u64(host));
-            assert!(is_exhausted(1) && is_exhausted(2), "a small job overtook a waiter that has credit");
-            ledger.submit_claim(second, 3, one_gpu_claim.cancellation());
-        }
-    }
-    ledger.free_gpus = 0b1111;
-    assert_eq!(ledger.submit_claim(7_200, 3, claim(3, 1)), NotNow(2));
-    assert_eq!(ledger.submit_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
-    assert_eq!(ledger.submit_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
-}
-
 #[test]
 fn unused_reservation_is_charged_to_the_requester() {
     let mut ledger = ledger_with_free_gpus(0b1111);
@@ -195,11 +269,10 @@ fn unused_reservation_is_charged_to_the_requester() {
         assert_eq!(ledger.submit_claim(round * 29, 1, claim(round, 4)), Given(0b1111));
         ledger.submit_claim(round * 29 + 29, 1, claim(round, 4).cancellation());
     }
-    ledger.free_gpus = 0b0111;
-    assert_eq!(ledger.submit_claim(580, 1, queued_claim(30, 4)), NotNow(0));
-    assert_eq!(ledger.submit_claim(580, 2, claim(31, 1)), Given(0b001), "nothing is set aside");
+    ledger.measured.idle_gpus = 0b0111;
+    assert_eq!(ledger.submit_claim(580, 2, claim(31, 1)), Given(0b001));
     assert_eq!(ledger.submit_claim(580, 1, job_claim(1)), Given(0b010));
-    assert_eq!(ledger.submit_claim(580, 1, claim(32, 1)), NotNow(1), "one unclaimed grant at a time");
+    assert_eq!(ledger.submit_claim(580, 1, claim(32, 1)), NotNow(0), "one unclaimed grant at a time");
     ledger.attach_holder(580, 1, 0);
     assert_eq!(ledger.submit_claim(580, 1, claim(32, 1)), Given(0b100));
 }
@@ -213,7 +286,27 @@ fn used_reservation_is_not_charged_to_the_requester() {
         ledger.attach_holder(second + 20, waiter, 0);
         ledger.release_reservation(at_seconds(second + 30), job_claim(waiter).request, 1000);
     }
-    assert!(!ledger.credits.is_exhausted(at_seconds(9_000), NodeId::from_u64(1)));
+    assert!(!ledger.credits.is_exhausted(at_seconds(9_000), &User::Anonymous(LOGIN_HOST)));
+}
+
+#[test]
+fn gpus_of_other_networks_are_not_granted() {
+    let mut ledger = ledger_with_free_gpus(0b0011);
+    assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(0b01));
+    ledger.set_foreign_gpus(at_seconds(1), 0b01);
+    assert_eq!(ledger.attach_holder(1, 1, 0), held(0b10));
+    assert_eq!(ledger.submit_claim(1, 1, job_claim(2)), NotNow(0));
+    ledger.set_foreign_gpus(at_seconds(2), 0);
+    assert_eq!(ledger.take_waiters_to_wake(at_seconds(2)), [(LOGIN_HOST, request_id(2))]);
+}
+
+#[test]
+fn reports_name_holders_only_if_shared() {
+    let mut ledger = full_ledger();
+    for (is_shared, expected) in [(true, Some("ada")), (false, None)] {
+        ledger.set_shares_user_names(is_shared);
+        assert_eq!(ledger.reservations().map(|(.., name)| name).collect::<Vec<_>>(), [expected; 4]);
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -260,10 +353,10 @@ proptest! {
             now += delay;
             grants.retain(|grant| grant.expiry_second > now);
             if let LedgerAction::Sample { free_gpus } = action {
-                ledger.free_gpus = free_gpus;
+                ledger.measured.idle_gpus = free_gpus;
             }
-            ledger.record_gpu_sample(at_seconds(now), (ledger.all_gpus, ledger.free_gpus));
-            let available = grants.iter().fold(ledger.free_gpus, |free, grant| free & !grant.devices);
+            ledger.record_gpu_sample(at_seconds(now), (ledger.measured.all_gpus, ledger.measured.idle_gpus));
+            let available = grants.iter().fold(ledger.measured.idle_gpus, |free, grant| free & !grant.devices);
             match action {
                 LedgerAction::Claim { requester, count, waits } => {
                     let answer = ledger.submit_claim(now, requester, Claim { waits, ..claim(request, count) });

@@ -1,0 +1,177 @@
+//! Answers claims and cancellations, and wakes waiters.
+
+use std::time::Duration;
+
+use super::grant::Grant;
+use super::plan::{Allotment, Plan, Pool};
+use super::queue::QueueEntry;
+use super::request::Request;
+use super::set_aside::INITIAL_LIMIT;
+use super::{JOB_START_TIMEOUT, RESTART_GRACE_PERIOD, ReservationLedger, UNUSED_GRANT_LIFETIME};
+use crate::model::job::{AnswerDetails, ClaimDetails, WaitReason};
+use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
+use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
+
+/// Lifetime of a grant of the job slot. By then the job shows in the host's load.
+const JOB_SLOT_LIFETIME: Duration = Duration::from_secs(10);
+
+/// The shortfall of a request that lacks the whole host. Each rival adds as much.
+const WHOLE_HOST_SHORTFALL: f64 = 100.0;
+
+impl ReservationLedger {
+    /// Answers a claim without details from host `requester`. The answer is never `Open`, on which older clients start
+    /// without a reservation.
+    pub fn answer_claim(&mut self, now: Timestamp, requester: NodeId, claim: Claim) -> ClaimAnswer {
+        self.answer(now, claim, &Request::anonymous(requester, claim)).0
+    }
+
+    /// Answers a claim that names its user and amounts.
+    pub fn answer_detailed_claim(
+        &mut self,
+        now: Timestamp,
+        requester: NodeId,
+        claim: Claim,
+        details: &ClaimDetails,
+    ) -> (ClaimAnswer, AnswerDetails) {
+        self.answer(now, claim, &Request::detailed(requester, claim, details))
+    }
+
+    /// Returns the waiters that can now be served, each once per claim that it sent.
+    pub fn take_waiters_to_wake(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
+        let mut woken = Vec::new();
+        for (index, allotment) in &self.plan.allotments {
+            let entry = &self.queue.entries[*index];
+            if allotment.obstacle.is_none() && !entry.is_notified && self.is_ready_for(now, &entry.request.demand) {
+                woken.extend(RequestId::decode(entry.request.number).map(|id| (entry.request.requester, id)));
+                self.queue.entries[*index].is_notified = true;
+            }
+        }
+        woken
+    }
+
+    fn answer(&mut self, now: Timestamp, claim: Claim, request: &Request) -> (ClaimAnswer, AnswerDetails) {
+        self.advance(now);
+        let is_own = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
+        let answer = if claim.count == 0 {
+            self.cancel(now, request, claim.waits);
+            ClaimAnswer::Given(0)
+        } else if let Some(grant) = self.grants.iter().find(is_own) {
+            ClaimAnswer::Given(grant.answered_mask())
+        } else if self.finished_requests.contains(&claim.request) {
+            ClaimAnswer::NotNow(0)
+        } else {
+            let index = self.queue.enqueue(now, request, claim.waits);
+            self.replan(now);
+            return self.answer_from_plan(now, request, index);
+        };
+        self.replan(now);
+        (answer, AnswerDetails::default())
+    }
+
+    /// A request without a queue `index` comes after all waiters.
+    fn answer_from_plan(
+        &mut self,
+        now: Timestamp,
+        request: &Request,
+        index: Option<usize>,
+    ) -> (ClaimAnswer, AnswerDetails) {
+        let allotment = self.allotment_in(now, &self.plan, request, index);
+        let (demand, fits) = (&request.demand, allotment.obstacle.is_none());
+        let can_serve = fits && self.is_ready_for(now, demand);
+        if can_serve && !request.intent.is_probe {
+            return (ClaimAnswer::Given(self.grant(now, request, index, allotment.kept)), AnswerDetails::default());
+        }
+        let ahead = self.count_ahead(request, index);
+        if can_serve {
+            index.into_iter().for_each(|index| self.queue.entries[index].is_notified = true);
+            let details = AnswerDetails { reason: Some(WaitReason::Resources), shortfall: Some(0) };
+            return (ClaimAnswer::NotNow(ahead as u32), details);
+        }
+        let possibly_idle = self.measured.possibly_idle_gpus(now);
+        let lacks_host_sample = demand.has_amounts() && self.measured.host_sampled_at.is_none();
+        let may_fit_after_sample = lacks_host_sample
+            || demand.has_gpus()
+                && possibly_idle != self.measured.idle_gpus
+                && self.allotment_in(now, &self.make_plan(now, possibly_idle), request, index).obstacle.is_none();
+        self.needs_sample |= may_fit_after_sample && (!fits || !self.measured.has_recent_gpu_sample(now));
+        let is_settling = (fits || may_fit_after_sample) && RequestId::decode(request.number).is_some();
+        let details = AnswerDetails {
+            reason: allotment.obstacle.or(Some(WaitReason::Resources)),
+            shortfall: index.and_then(|index| self.shortfall(now, index, &allotment, ahead)),
+        };
+        (ClaimAnswer::NotNow(ahead as u32 | if is_settling { RETRY_SOON_BIT } else { 0 }), details)
+    }
+
+    /// The number of earlier waiters that compete with `request`.
+    fn count_ahead(&self, request: &Request, index: Option<usize>) -> usize {
+        let eligible_since = index.map(|index| self.queue.entries[index].eligible_since);
+        let competes = |other: &&QueueEntry| match (request.is_placeholder, other.request.is_placeholder) {
+            (true, _) => true,
+            (false, true) => eligible_since.is_some_and(|since| other.last_heard < since),
+            (false, false) => other.request.demand.competes_with(&request.demand),
+        };
+        let earlier = self.plan.allotments.iter().take_while(|(other, _)| Some(*other) != index);
+        earlier.map(|(other, _)| &self.queue.entries[*other]).filter(competes).count()
+    }
+
+    fn allotment_in(&self, now: Timestamp, plan: &Plan, request: &Request, index: Option<usize>) -> Allotment {
+        let planned = plan.allotments.iter().find(|(other, _)| Some(*other) == index);
+        planned.map_or_else(|| self.allot(now, plan, request), |(_, allotment)| *allotment)
+    }
+
+    /// How poor a choice for setting aside this host is. `None` sends the waiter elsewhere.
+    fn shortfall(&self, now: Timestamp, index: usize, allotment: &Allotment, ahead: usize) -> Option<u16> {
+        let entry = &self.queue.entries[index];
+        let is_refused = matches!(allotment.obstacle, Some(WaitReason::UserLimit | WaitReason::NoEligibleHost));
+        // A daemon that has just started cannot judge the request yet.
+        let is_willing =
+            self.may_set_aside_for(now, &entry.request) || now.since(self.started_at) < RESTART_GRACE_PERIOD;
+        let is_fruitless = entry.fruitless_time >= INITIAL_LIMIT && !allotment.is_set_aside;
+        if is_refused || is_fruitless || !is_willing {
+            return None;
+        }
+        let is_rival = |other: &&Request| other.intent.set_aside && other.number != entry.request.number;
+        let rivals = ahead + self.queue.active_requests().filter(is_rival).count();
+        let missing = self.missing_share(allotment.offered, &entry.request.demand);
+        Some((((rivals as f64 + missing) * WHOLE_HOST_SHORTFALL) as u16).max(1))
+    }
+
+    fn grant(&mut self, now: Timestamp, request: &Request, index: Option<usize>, part: Pool) -> u32 {
+        if let Some(index) = index {
+            let entry = &mut self.queue.entries[index];
+            (entry.is_active, entry.was_granted) = (false, true);
+        }
+        let lifetime = match (request.demand.has_gpus() || request.demand.has_amounts(), expects_holder(request.number))
+        {
+            (false, _) => JOB_SLOT_LIFETIME,
+            (true, false) => UNUSED_GRANT_LIFETIME,
+            (true, true) => JOB_START_TIMEOUT,
+        };
+        let grant = Grant {
+            claimant: Some(request.user.clone()),
+            expires_at: now.after(lifetime),
+            ..Grant::new(request.requester, request.number, part, now)
+        };
+        let mask = grant.answered_mask();
+        self.grants.push(grant);
+        self.replan(now);
+        mask
+    }
+
+    /// Withdraws a claim. A remote host cannot end a held reservation.
+    fn cancel(&mut self, now: Timestamp, request: &Request, keeps_position: bool) {
+        self.queue.entries.retain_mut(|entry| {
+            let is_cancelled = entry.request.requester == request.requester && entry.request.number == request.number;
+            // A repeated cancellation changes nothing.
+            if is_cancelled && !self.finished_requests.contains(&request.number) {
+                (entry.is_active, entry.was_granted) = (request.intent.set_aside, false);
+                (entry.request.intent, entry.last_heard, entry.is_notified) = (request.intent, now, true);
+            }
+            !is_cancelled || keeps_position
+        });
+        self.end_grants(now, |grant| {
+            grant.requester == request.requester && grant.request == request.number && grant.holder.is_none()
+        });
+        self.mark_request_finished(request.number);
+    }
+}

@@ -1,0 +1,37 @@
+//! A token bucket per user, which limits the time that GPUs are granted and never used.
+
+use std::collections::BTreeMap;
+
+use super::request::User;
+use crate::model::Timestamp;
+
+/// In GPU-seconds: half an hour at first, then a quarter of one GPU.
+const BALANCE_MAX_GPU_SECONDS: f64 = 1_800.0;
+const REFILL_GPU_SECONDS_PER_SECOND: f64 = 0.25;
+
+/// Debt is capped, so that a user recovers within ten minutes of its last unused grant.
+const BALANCE_MIN_GPU_SECONDS: f64 = -150.0;
+
+/// The balances that are below capacity, each with the time of its last change.
+#[derive(Clone, Debug, Default)]
+pub(super) struct GpuTimeCredits(BTreeMap<User, (f64, Timestamp)>);
+
+impl GpuTimeCredits {
+    pub fn is_exhausted(&self, now: Timestamp, user: &User) -> bool {
+        self.balance(now, user) <= 0.0
+    }
+
+    pub fn charge(&mut self, now: Timestamp, user: &User, gpu_seconds: f64) {
+        let balance = (self.balance(now, user) - gpu_seconds).max(BALANCE_MIN_GPU_SECONDS);
+        self.0.insert(user.clone(), (balance, now));
+        self.0.retain(|_, entry| balance_after_refill(now, *entry) < BALANCE_MAX_GPU_SECONDS);
+    }
+
+    fn balance(&self, now: Timestamp, user: &User) -> f64 {
+        self.0.get(user).map_or(BALANCE_MAX_GPU_SECONDS, |entry| balance_after_refill(now, *entry))
+    }
+}
+
+fn balance_after_refill(now: Timestamp, (balance, updated_at): (f64, Timestamp)) -> f64 {
+    (balance + now.since(updated_at).as_secs_f64() * REFILL_GPU_SECONDS_PER_SECOND).min(BALANCE_MAX_GPU_SECONDS)
+}

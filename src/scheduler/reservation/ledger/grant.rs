@@ -1,0 +1,109 @@
+//! One reservation, from its grant to the end of its job.
+
+use std::time::Duration;
+
+use super::plan::Pool;
+use super::request::{ALL_GPUS_MASK, User};
+use super::usage::Holdings;
+use crate::model::job::HeldJob;
+use crate::model::{Claim, NodeId, Timestamp};
+
+/// The local client that sent a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReservationOwner {
+    /// Its user.
+    pub uid: u32,
+    /// Its process, if the daemon can see it.
+    pub pid: Option<u32>,
+    /// The user's name, once it is known.
+    pub name: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Grant {
+    pub requester: NodeId,
+    pub request: u64,
+    /// `None` if a holder came without a grant.
+    pub claimant: Option<User>,
+    /// GPUs or the job slot.
+    pub devices: u32,
+    pub cpus: u32,
+    pub memory_mib: u32,
+    /// Memory that the job is about to allocate, so that samples do not show it yet.
+    pub promised_memory_mib: u32,
+    pub granted_at: Timestamp,
+    /// Applies unless the holder's processes are watched.
+    pub expires_at: Timestamp,
+    pub last_busy: Option<Timestamp>,
+    pub holder: Option<Holder>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Holder {
+    pub owner: ReservationOwner,
+    pub user: Option<User>,
+    pub job: Option<HeldJob>,
+    pub processes: Vec<u32>,
+    pub arrived_at: Timestamp,
+}
+
+impl Grant {
+    pub fn new(requester: NodeId, request: u64, part: Pool, granted_at: Timestamp) -> Self {
+        Self {
+            requester,
+            request,
+            claimant: None,
+            devices: part.devices,
+            cpus: part.cpus,
+            memory_mib: part.memory_mib,
+            promised_memory_mib: part.free_memory_mib,
+            granted_at,
+            expires_at: granted_at,
+            last_busy: None,
+            holder: None,
+        }
+    }
+
+    pub fn gpu_mask(&self) -> u32 {
+        self.devices & ALL_GPUS_MASK
+    }
+
+    /// The mask in the answer to its claim.
+    pub fn answered_mask(&self) -> u32 {
+        if self.devices == 0 { Claim::JOB_SLOT } else { self.devices }
+    }
+
+    pub fn is_held_by(&self, uid: u32) -> bool {
+        self.holder.as_ref().is_some_and(|holder| holder.owner.uid == uid)
+    }
+
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires_at <= now && self.holder.as_ref().is_none_or(|holder| holder.processes.is_empty())
+    }
+
+    pub fn holdings(&self) -> Holdings {
+        Holdings {
+            gpus: self.gpu_mask().count_ones(),
+            cpus: self.cpus,
+            memory_mib: self.memory_mib.max(self.promised_memory_mib),
+            has_job_slot: self.devices & Claim::JOB_SLOT != 0,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.devices | self.cpus | self.memory_mib | self.promised_memory_mib == 0
+    }
+
+    /// The claimant, and the holder's account if that is another.
+    pub fn charged_users(&self) -> impl Iterator<Item = &User> {
+        let holder = self.holder.as_ref().and_then(|holder| holder.user.as_ref());
+        self.claimant.iter().chain(holder.filter(|user| Some(*user) != self.claimant.as_ref()))
+    }
+
+    /// Only sampled time counts: a stopped sensor must not make a busy GPU look idle.
+    pub fn gpu_idle_seconds(&self, sampled_at: Option<Timestamp>) -> Option<u32> {
+        let since = self.last_busy.unwrap_or(self.holder.as_ref()?.arrived_at);
+        let idle = sampled_at.map_or(Duration::ZERO, |sampled_at| sampled_at.since(since));
+        (self.gpu_mask() != 0).then(|| u32::try_from(idle.as_secs()).unwrap_or(u32::MAX))
+    }
+}

@@ -1,0 +1,234 @@
+//! Lets local holders take over, renew, restore and release reservations.
+
+use std::time::Duration;
+
+use super::grant::{Grant, Holder, ReservationOwner};
+use super::plan::Pool;
+use super::queue::QueueEntry;
+use super::request::{ALL_GPUS_MASK, Demand, User};
+use super::{MEMORY_PROMISE_DURATION, RESTART_GRACE_PERIOD, ReservationLedger};
+use crate::model::job::{HeldJob, Resources};
+use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
+use crate::model::{Claim, Timestamp};
+
+/// A holder whose process cannot be watched (TCP, another PID namespace) must renew within this time.
+const LEASE_DURATION: Duration = Duration::from_secs(10);
+
+/// A late holder that was told to ask again has precedence for this long.
+const LATE_JOB_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
+
+/// For this long after a start, a job that is older than the daemon is restored ahead of all waiters.
+const RESTORE_PERIOD: Duration = Duration::from_secs(120);
+
+/// Bounds the memory that one local user can make the daemon use.
+pub(super) const HOLDS_PER_USER_MAX: usize = 1_024;
+
+/// A reservation has two processes: the command and its holder.
+const PROCESSES_PER_RESERVATION_MAX: usize = 2;
+
+impl ReservationLedger {
+    /// Takes over, renews or restores a reservation for a holder that does not describe its job.
+    pub fn hold(
+        &mut self,
+        now: Timestamp,
+        hold: HoldReservationRequest,
+        owner: ReservationOwner,
+    ) -> HoldReservationAnswer {
+        self.answer_hold(now, hold, owner, None)
+    }
+
+    /// Takes over, renews or restores the reservation of `job`, which may be empty. A running job without GPUs sets
+    /// `running_on` to [`Claim::JOB_SLOT`].
+    pub fn hold_job(
+        &mut self,
+        now: Timestamp,
+        hold: HoldReservationRequest,
+        owner: ReservationOwner,
+        job: HeldJob,
+    ) -> HoldReservationAnswer {
+        self.answer_hold(now, hold, owner, Some(job))
+    }
+
+    /// Ends a reservation that user `uid` holds.
+    pub fn release_reservation(&mut self, now: Timestamp, request: u64, uid: u32) {
+        self.advance(now);
+        self.end_grants(now, |grant| grant.request == request && grant.is_held_by(uid));
+        self.replan(now);
+    }
+
+    /// Runs the timers, and ends the reservations whose processes have all died.
+    pub fn end_dead_reservations(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
+        for grant in &mut self.grants {
+            if let Some(holder) = grant.holder.as_mut().filter(|holder| !holder.processes.is_empty()) {
+                holder.processes.retain(|pid| is_alive(*pid));
+                grant.expires_at = now;
+            }
+        }
+        self.advance(now);
+        self.replan(now);
+    }
+
+    fn answer_hold(
+        &mut self,
+        now: Timestamp,
+        hold: HoldReservationRequest,
+        owner: ReservationOwner,
+        job: Option<HeldJob>,
+    ) -> HoldReservationAnswer {
+        self.advance(now);
+        self.needs_sample |= hold.count > 0 && !self.measured.has_recent_gpu_sample(now);
+        let resources = job.as_ref().map_or_else(Resources::default, |job| job.resources);
+        let answer = match self.find_or_make_grant(now, hold, &owner, resources) {
+            Ok(index) => self.register_holder(now, index, owner, job),
+            Err(answer) => answer,
+        };
+        self.replan(now);
+        answer
+    }
+
+    fn find_or_make_grant(
+        &mut self,
+        now: Timestamp,
+        hold: HoldReservationRequest,
+        owner: &ReservationOwner,
+        resources: Resources,
+    ) -> Result<usize, HoldReservationAnswer> {
+        // The job slot is never held: it expires on its own.
+        let is_own = |grant: &Grant| {
+            grant.request == hold.request
+                && grant.devices & Claim::JOB_SLOT == 0
+                && (grant.holder.is_some() || hold.running_on == 0 || hold.running_on & ALL_GPUS_MASK == grant.devices)
+        };
+        if let Some(index) = self.grants.iter().position(is_own) {
+            return Ok(index);
+        }
+        if self.grants.iter().filter(|grant| grant.is_held_by(owner.uid)).count() >= HOLDS_PER_USER_MAX {
+            return Err(HoldReservationAnswer::Unavailable);
+        }
+        let demand = Demand {
+            fitting: hold.acceptable_gpus & ALL_GPUS_MASK,
+            count: hold.count,
+            cpus: resources.cpus.into(),
+            memory_mib: resources.memory_mib,
+            free_memory_mib: resources.memory_mib,
+        };
+        let part = if hold.running_on == 0 {
+            self.admit_late_job(now, hold, owner, &demand)?
+        } else {
+            self.restore_running_job(now, hold, &demand)?
+        };
+        let granted_at = now.before(Duration::from_secs(hold.age_seconds.into()));
+        self.grants.push(Grant::new(hold.host, hold.request, part, granted_at));
+        Ok(self.grants.len() - 1)
+    }
+
+    /// Finds resources for a job that has not started and has no grant. It goes before the waiters only if its grant has
+    /// expired or may have been lost in a restart.
+    fn admit_late_job(
+        &mut self,
+        now: Timestamp,
+        hold: HoldReservationRequest,
+        owner: &ReservationOwner,
+        demand: &Demand,
+    ) -> Result<Pool, HoldReservationAnswer> {
+        if demand.count == 0 && !demand.has_amounts() {
+            return Ok(Pool::default());
+        }
+        let held_gpus = owner.name.clone().map_or(0, |name| self.usage.gpus_held_by(&User::Named(name)));
+        if self.limits.max_gpus_per_user.is_some_and(|limit| held_gpus + demand.gpu_count() > limit.into()) {
+            return Err(HoldReservationAnswer::Unavailable);
+        }
+        let had_turn = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_JOB_PRIORITY_PERIOD
+            || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.number == hold.request);
+        let pool_with = |idle_gpus| {
+            let plan = self.make_plan(now, idle_gpus);
+            if had_turn { plan.free } else { plan.left }
+        };
+        let pool = pool_with(self.measured.idle_gpus);
+        if pool.lack(demand).is_none() && self.has_current_state_for(now, demand) {
+            return Ok(pool.part_for(demand));
+        }
+        let lacks_host_sample = demand.has_amounts() && self.measured.host_sampled_at.is_none();
+        if !lacks_host_sample && pool_with(self.measured.possibly_idle_gpus(now)).lack(demand).is_some() {
+            return Err(HoldReservationAnswer::Unavailable);
+        }
+        if had_turn {
+            self.late_job_priority_end = now.after(LATE_JOB_PRIORITY_PERIOD);
+        }
+        self.needs_sample = true;
+        Err(HoldReservationAnswer::Settling)
+    }
+
+    /// Returns what a running job that the ledger does not know may keep.
+    ///
+    /// Any local user can claim to have such a job. Except after a restart, it therefore gets only GPUs that are in use or
+    /// that nobody wants, and its CPUs and memory only if they fit and nobody waits for any.
+    fn restore_running_job(
+        &mut self,
+        now: Timestamp,
+        hold: HoldReservationRequest,
+        demand: &Demand,
+    ) -> Result<Pool, HoldReservationAnswer> {
+        let (devices, uptime) = (hold.running_on & ALL_GPUS_MASK, now.since(self.started_at));
+        let predates_daemon = u64::from(hold.age_seconds) + 1 >= uptime.as_secs();
+        let follows_restart = uptime < RESTART_GRACE_PERIOD || uptime < RESTORE_PERIOD && predates_daemon;
+        let (mut held, mut wanted) = (0, self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting));
+        for grant in &self.grants {
+            *if grant.holder.is_some() { &mut held } else { &mut wanted } |= grant.devices;
+        }
+        let contested = if follows_restart { 0 } else { wanted & self.measured.possibly_idle_gpus(now) };
+        if devices & (held | contested) != 0 {
+            return Err(HoldReservationAnswer::Unavailable);
+        }
+        // A running job outranks a grant whose job has not started. That job's holder will reserve again.
+        self.grants.retain(|grant| {
+            let is_superseded = grant.request == hold.request && grant.devices != Claim::JOB_SLOT;
+            grant.holder.is_some() || grant.devices & devices == 0 && !is_superseded
+        });
+        let reserved = self.reserved_resources();
+        let are_amounts_free = !self.queue.active_requests().any(|other| other.demand.has_amounts())
+            && u32::from(reserved.cpus) + demand.cpus <= self.measured.host.cores.into()
+            && reserved.memory_mib.saturating_add(demand.memory_mib) <= self.measured.host.memory_total_mib;
+        if !follows_restart && !are_amounts_free {
+            return Ok(Pool { devices, ..Pool::default() });
+        }
+        self.measured.record_restored_cpus(demand.cpus);
+        let is_allocating = Duration::from_secs(hold.age_seconds.into()) < MEMORY_PROMISE_DURATION;
+        let free_memory_mib = if is_allocating { demand.memory_mib } else { 0 };
+        Ok(Pool { devices, cpus: demand.cpus, memory_mib: demand.memory_mib, free_memory_mib })
+    }
+
+    fn register_holder(
+        &mut self,
+        now: Timestamp,
+        index: usize,
+        owner: ReservationOwner,
+        job: Option<HeldJob>,
+    ) -> HoldReservationAnswer {
+        let grant = &mut self.grants[index];
+        let is_arrival = grant.holder.is_none();
+        let holder = grant.holder.get_or_insert_with(|| Holder {
+            owner: owner.clone(),
+            user: None,
+            job: None,
+            processes: Vec::new(),
+            arrived_at: now,
+        });
+        if holder.owner.uid != owner.uid {
+            return HoldReservationAnswer::Unavailable;
+        }
+        let new_process = owner.pid.filter(|pid| !holder.processes.contains(pid));
+        holder.processes.extend(new_process);
+        holder.processes.truncate(PROCESSES_PER_RESERVATION_MAX);
+        holder.owner = ReservationOwner { name: owner.name.or(holder.owner.name.take()), ..owner };
+        holder.user = holder.owner.name.clone().map(User::Named);
+        holder.job = job.or(holder.job.take());
+        grant.expires_at = now.after(LEASE_DURATION);
+        let is_served = |entry: &mut QueueEntry| is_arrival && entry.request.number == grant.request;
+        for entry in self.queue.entries.extract_if(.., is_served).filter(|entry| !entry.set_aside_time.is_zero()) {
+            self.set_aside_limit.record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);
+        }
+        let idle_seconds = grant.gpu_idle_seconds(self.measured.gpus_sampled_at).unwrap_or(0);
+        HoldReservationAnswer::Held { devices: grant.gpu_mask(), idle_seconds }
+    }
+}

@@ -1,0 +1,106 @@
+//! What the sensors report about this host's GPUs, CPUs and memory.
+
+use std::time::Duration;
+
+use super::request::ALL_GPUS_MASK;
+use super::usage::Holdings;
+use crate::model::Timestamp;
+
+/// Maximum age of the sample on which a grant of GPUs is based.
+const GPU_SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// A driver can take this long to report a GPU as free after its job has ended.
+const DRIVER_RELEASE_DELAY_MAX: Duration = Duration::from_millis(1_500);
+
+/// The time constant of the kernel's one-minute load average.
+const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(60);
+
+/// Load that no reservation explains takes a CPU from this fraction upwards. Less is the noise of an idle host.
+const BUSY_CPU_LOAD_MIN: f64 = 0.75;
+
+/// The job slot counts as a small share, so that users take turns at it.
+const JOB_SLOT_SHARE: f64 = 0.01;
+
+/// A measurement of this host's CPUs and memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct HostSample {
+    /// The number of CPUs that can be reserved.
+    pub cores: u16,
+    /// The one-minute load average.
+    pub load: f64,
+    /// Installed memory.
+    pub memory_total_mib: u32,
+    /// Memory available to new programs.
+    pub memory_available_mib: u32,
+}
+
+/// GPUs are bits of [`crate::model::Claim::fitting`].
+#[derive(Clone, Debug, Default)]
+pub(super) struct Measurements {
+    pub all_gpus: u32,
+    pub idle_gpus: u32,
+    /// Reserved by another network on this machine.
+    pub foreign_gpus: u32,
+    pub gpus_sampled_at: Option<Timestamp>,
+    /// Recently released GPUs, and until when a busy sample of them is not final.
+    released_gpus: (u32, Timestamp),
+    pub host: HostSample,
+    pub host_sampled_at: Option<Timestamp>,
+    /// The load average that reserved CPUs cause if their jobs use them, now and at the last sample.
+    reserved_load: f64,
+    reserved_load_at_sample: f64,
+}
+
+impl Measurements {
+    pub fn advance(&mut self, elapsed: Duration, reserved_cpus: u32) {
+        let weight = 1.0 - (-elapsed.div_duration_f64(LOAD_TIME_CONSTANT)).exp();
+        self.reserved_load += (f64::from(reserved_cpus) - self.reserved_load) * weight;
+    }
+
+    pub fn record_gpus(&mut self, now: Timestamp, all_gpus: u32, idle_gpus: u32) {
+        (self.all_gpus, self.idle_gpus, self.gpus_sampled_at) = (all_gpus, idle_gpus, Some(now));
+        self.released_gpus.0 &= !idle_gpus;
+    }
+
+    pub fn record_host(&mut self, now: Timestamp, sample: HostSample) {
+        (self.host, self.host_sampled_at, self.reserved_load_at_sample) = (sample, Some(now), self.reserved_load);
+    }
+
+    pub fn record_release(&mut self, now: Timestamp, gpu_mask: u32) {
+        self.released_gpus = (self.released_gpus(now) | gpu_mask, now.after(DRIVER_RELEASE_DELAY_MAX));
+    }
+
+    /// A job that was running before the daemon started is already part of the load.
+    pub fn record_restored_cpus(&mut self, cpus: u32) {
+        self.reserved_load += f64::from(cpus);
+        self.reserved_load_at_sample += f64::from(cpus);
+    }
+
+    pub fn has_recent_gpu_sample(&self, now: Timestamp) -> bool {
+        self.gpus_sampled_at.is_some_and(|sampled_at| now.since(sampled_at) <= GPU_SAMPLE_AGE_MAX)
+    }
+
+    /// The GPUs that the next sample might show as idle.
+    pub fn possibly_idle_gpus(&self, now: Timestamp) -> u32 {
+        if self.has_recent_gpu_sample(now) { self.idle_gpus | self.released_gpus(now) } else { ALL_GPUS_MASK }
+    }
+
+    /// The CPUs that work without a reservation leaves.
+    pub fn usable_cpus(&self) -> u32 {
+        let busy_cpus = self.host.load - self.reserved_load_at_sample + (1.0 - BUSY_CPU_LOAD_MIN);
+        u32::from(self.host.cores).saturating_sub(busy_cpus as u32)
+    }
+
+    /// The largest fraction of any resource, as in dominant resource fairness.
+    pub fn dominant_share(&self, held: Holdings) -> f64 {
+        let fraction = |part: u32, total: u32| f64::from(part) / f64::from(total.max(part).max(1));
+        fraction(held.gpus, self.all_gpus.count_ones())
+            .max(fraction(held.cpus, self.host.cores.into()))
+            .max(fraction(held.memory_mib, self.host.memory_total_mib))
+            .max(if held.has_job_slot { JOB_SLOT_SHARE } else { 0.0 })
+    }
+
+    fn released_gpus(&self, now: Timestamp) -> u32 {
+        if now < self.released_gpus.1 { self.released_gpus.0 } else { 0 }
+    }
+}

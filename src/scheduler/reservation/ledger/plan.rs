@@ -1,0 +1,201 @@
+//! Divides the free resources among the waiters, in the order of service.
+//!
+//! A request that fits keeps its part from later ones until its waiter asks again. A request that does not fit keeps
+//! nothing, unless its waiter has chosen this host for setting aside.
+
+use super::ReservationLedger;
+use super::request::{ALL_GPUS_MASK, Demand, Request};
+use super::usage::Holdings;
+use crate::model::job::WaitReason;
+use crate::model::reservation::lowest_set_bits;
+use crate::model::{Claim, Timestamp};
+
+/// Resources that are free, or a part of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Pool {
+    /// GPUs and the job slot.
+    pub devices: u32,
+    pub cpus: u32,
+    /// Installed memory less reservations.
+    pub memory_mib: u32,
+    /// Measured free memory less recent promises.
+    pub free_memory_mib: u32,
+}
+
+impl Pool {
+    /// The first resource of which there is too little.
+    pub fn lack(&self, demand: &Demand) -> Option<WaitReason> {
+        if self.lacks_devices(demand) {
+            Some(if demand.has_gpus() { WaitReason::Gpus } else { WaitReason::EarlierJobs })
+        } else if self.cpus < demand.cpus {
+            Some(WaitReason::Cpus)
+        } else if self.memory_mib < demand.memory_mib || self.free_memory_mib < demand.free_memory_mib {
+            Some(WaitReason::Memory)
+        } else {
+            None
+        }
+    }
+
+    pub fn lacks_devices(&self, demand: &Demand) -> bool {
+        (self.devices & demand.fitting).count_ones() < demand.count.into()
+    }
+
+    /// As much of `demand` as there is. CPUs and memory follow only once the GPUs are complete, because a GPU job that ends
+    /// usually frees them too.
+    pub fn part_for(&self, demand: &Demand) -> Self {
+        let devices = lowest_set_bits(self.devices & demand.fitting, demand.count);
+        if self.lacks_devices(demand) {
+            return Self { devices, ..Self::default() };
+        }
+        Self {
+            devices,
+            cpus: self.cpus.min(demand.cpus),
+            memory_mib: self.memory_mib.min(demand.memory_mib),
+            free_memory_mib: self.free_memory_mib.min(demand.free_memory_mib),
+        }
+    }
+
+    fn without(self, part: Self) -> Self {
+        Self {
+            devices: self.devices & !part.devices,
+            cpus: self.cpus.saturating_sub(part.cpus),
+            memory_mib: self.memory_mib.saturating_sub(part.memory_mib),
+            free_memory_mib: self.free_memory_mib.saturating_sub(part.free_memory_mib),
+        }
+    }
+}
+
+/// The result for one request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Allotment {
+    /// `None` if it can be served.
+    pub obstacle: Option<WaitReason>,
+    /// What the earlier requests leave.
+    pub offered: Pool,
+    /// What it keeps from later requests.
+    pub kept: Pool,
+    /// Whether `kept` stays idle until other resources, here or elsewhere, become free.
+    pub is_set_aside: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Plan {
+    /// Queue indices, in the order of service.
+    pub allotments: Vec<(usize, Allotment)>,
+    /// What is free before and after the waiters.
+    pub free: Pool,
+    pub left: Pool,
+}
+
+impl ReservationLedger {
+    /// Plans on the assumption that `idle_gpus` are idle.
+    pub(super) fn make_plan(&self, now: Timestamp, idle_gpus: u32) -> Plan {
+        let free = self.free_pool(idle_gpus);
+        let order = self.queue.service_order(&self.usage);
+        let mut plan = Plan { allotments: Vec::with_capacity(order.len()), free, left: free };
+        let mut oldest_placeholder_claim: Option<Timestamp> = None;
+        for index in order {
+            let entry = &self.queue.entries[index];
+            let mut allotment = self.allot(now, &plan, &entry.request);
+            // An earlier placeholder may have become eligible at the same moment, so it gets to ask first.
+            if oldest_placeholder_claim.is_some_and(|heard| heard < entry.eligible_since) {
+                allotment.obstacle.get_or_insert(WaitReason::EarlierJobs);
+            }
+            if entry.request.is_placeholder {
+                oldest_placeholder_claim = oldest_placeholder_claim.into_iter().chain([entry.last_heard]).min();
+            }
+            plan.left = plan.left.without(allotment.kept);
+            plan.allotments.push((index, allotment));
+        }
+        plan
+    }
+
+    /// The result for `request` if it comes after all requests in `plan`.
+    pub(super) fn allot(&self, now: Timestamp, plan: &Plan, request: &Request) -> Allotment {
+        let (demand, offered) = (&request.demand, plan.left);
+        let refused =
+            |reason| Allotment { obstacle: Some(reason), offered, kept: Pool::default(), is_set_aside: false };
+        if let Some(reason) = self.policy_obstacle(now, plan, request) {
+            return refused(reason);
+        }
+        let obstacle = offered.lack(demand).map(|_| {
+            plan.free.lack(demand).unwrap_or_else(|| {
+                let is_set_aside = plan.allotments.iter().any(|(_, allotment)| allotment.is_set_aside);
+                if is_set_aside { WaitReason::SetAside } else { WaitReason::EarlierJobs }
+            })
+        });
+        let can_start = obstacle.is_none() && !request.intent.is_probe;
+        // A probe that fits is kept even here, for the moment that its waiter needs to choose this host.
+        let is_wanted = request.intent.set_aside || obstacle.is_none();
+        let keeps = can_start || is_wanted && self.may_set_aside_for(now, request);
+        let kept = if keeps { offered.part_for(demand) } else { Pool::default() };
+        Allotment { obstacle, offered, kept, is_set_aside: !can_start && kept != Pool::default() }
+    }
+
+    /// Whether the host is willing to keep resources idle for `request`, and the end of its jobs could free enough.
+    pub(super) fn may_set_aside_for(&self, now: Timestamp, request: &Request) -> bool {
+        let held_memory = self.grants.iter().map(|grant| grant.memory_mib.max(grant.promised_memory_mib));
+        let attainable = Pool {
+            devices: self.measured.all_gpus | Claim::JOB_SLOT,
+            cpus: self.measured.usable_cpus(),
+            memory_mib: self.measured.host.memory_total_mib,
+            free_memory_mib: held_memory.fold(self.measured.host.memory_available_mib, u32::saturating_add),
+        };
+        !self.set_aside_limit.is_paused()
+            && attainable.lack(&request.demand).is_none()
+            && !self.credits.is_exhausted(now, &request.user)
+    }
+
+    /// The dominant share of what `pool` lacks for `demand`.
+    pub(super) fn missing_share(&self, pool: Pool, demand: &Demand) -> f64 {
+        let memory_mib = demand.memory_mib.saturating_sub(pool.memory_mib);
+        self.measured.dominant_share(Holdings {
+            gpus: demand.gpu_count().saturating_sub((pool.devices & demand.fitting).count_ones()),
+            cpus: demand.cpus.saturating_sub(pool.cpus),
+            memory_mib: memory_mib.max(demand.free_memory_mib.saturating_sub(pool.free_memory_mib)),
+            has_job_slot: false,
+        })
+    }
+
+    /// What stops `request` however much is free.
+    fn policy_obstacle(&self, now: Timestamp, plan: &Plan, request: &Request) -> Option<WaitReason> {
+        let exceeds_time_limit = (request.time_limit_seconds.zip(self.limits.max_job_time_seconds))
+            .is_some_and(|(requested, limit)| requested > limit);
+        if request.is_placeholder || exceeds_time_limit {
+            return Some(WaitReason::NoEligibleHost);
+        }
+        if !request.demand.has_gpus() {
+            return None;
+        }
+        let exceeds_gpu_limit = self.limits.max_gpus_per_user.is_some_and(|limit| {
+            let own =
+                plan.allotments.iter().filter(|(index, _)| self.queue.entries[*index].request.user == request.user);
+            let kept: u32 = own.map(|(_, allotment)| (allotment.kept.devices & ALL_GPUS_MASK).count_ones()).sum();
+            self.usage.gpus_held_by(&request.user) + kept + request.demand.gpu_count() > limit.into()
+        });
+        // A user without credit gets one unclaimed grant at a time.
+        let is_throttled = self.credits.is_exhausted(now, &request.user)
+            && (self.grants.iter()).any(|grant| {
+                grant.holder.is_none() && grant.gpu_mask() != 0 && grant.claimant.as_ref() == Some(&request.user)
+            });
+        (exceeds_gpu_limit || is_throttled).then_some(WaitReason::UserLimit)
+    }
+
+    /// What no grant and no other work uses.
+    pub(super) fn free_pool(&self, idle_gpus: u32) -> Pool {
+        let measured = Pool {
+            devices: idle_gpus & !self.measured.foreign_gpus | Claim::JOB_SLOT,
+            cpus: self.measured.usable_cpus(),
+            memory_mib: self.measured.host.memory_total_mib,
+            free_memory_mib: self.measured.host.memory_available_mib,
+        };
+        self.grants.iter().fold(measured, |pool, grant| {
+            pool.without(Pool {
+                devices: grant.devices,
+                cpus: grant.cpus,
+                memory_mib: grant.memory_mib,
+                free_memory_mib: grant.promised_memory_mib,
+            })
+        })
+    }
+}

@@ -1,0 +1,138 @@
+//! The requests that wait at this host, and the order in which they are served.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::request::{Request, User};
+use super::usage::UsageAccounts;
+use crate::model::{NodeId, Timestamp};
+use crate::scheduler::reservation::waiter::SET_ASIDE_SILENCE_MAX;
+
+/// A silent waiter is skipped after the first period and loses its position after the second.
+const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(10);
+const POSITION_LIFETIME: Duration = Duration::from_secs(900);
+
+/// Further waiters join as room becomes available. In a full queue, they displace those of the user who has most.
+pub(super) const WAITERS_PER_USER_MAX: usize = 256;
+pub(super) const WAITERS_MAX: usize = 1_024;
+
+#[derive(Clone, Debug)]
+pub(super) struct QueueEntry {
+    pub request: Request,
+    submitted_unix_micros: u64,
+    pub last_heard: Timestamp,
+    /// When it stopped being a placeholder.
+    pub eligible_since: Timestamp,
+    /// An inactive entry only preserves a position.
+    pub is_active: bool,
+    /// Its current attempt was granted, and no holder has arrived.
+    pub was_granted: bool,
+    /// Since its last claim, the waiter has been told that it can be served.
+    pub is_notified: bool,
+    /// How long resources have been idle for it.
+    pub set_aside_time: Duration,
+    /// How long it has asked for setting aside while there was nothing to set aside.
+    pub fruitless_time: Duration,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Queue {
+    /// In order of arrival.
+    pub entries: Vec<QueueEntry>,
+}
+
+impl Queue {
+    pub fn position(&self, requester: NodeId, number: u64) -> Option<usize> {
+        self.entries.iter().position(|entry| entry.request.has_waiter(requester, number))
+    }
+
+    pub fn active_requests(&self) -> impl Iterator<Item = &Request> {
+        self.entries.iter().filter(|entry| entry.is_active).map(|entry| &entry.request)
+    }
+
+    /// Refreshes a waiter's entry or, if it `waits`, adds one. Returns its index.
+    pub fn enqueue(&mut self, now: Timestamp, request: &Request, waits: bool) -> Option<usize> {
+        if let Some(index) = self.position(request.requester, request.number) {
+            let entry = &mut self.entries[index];
+            if entry.request.is_placeholder {
+                entry.eligible_since = now;
+            }
+            if !request.intent.set_aside {
+                entry.fruitless_time = Duration::ZERO;
+            }
+            entry.request.clone_from(request);
+            entry.submitted_unix_micros = request.submitted_unix_micros.unwrap_or(entry.submitted_unix_micros);
+            (entry.last_heard, entry.is_active, entry.was_granted, entry.is_notified) = (now, true, false, false);
+            return Some(index);
+        }
+        if !waits {
+            return None;
+        }
+        self.make_room_for(&request.user)?;
+        let latest_submission = || self.entries.iter().map(|entry| entry.submitted_unix_micros).max().unwrap_or(0);
+        self.entries.push(QueueEntry {
+            request: request.clone(),
+            submitted_unix_micros: request.submitted_unix_micros.unwrap_or_else(latest_submission),
+            last_heard: now,
+            eligible_since: now,
+            is_active: true,
+            was_granted: false,
+            is_notified: false,
+            set_aside_time: Duration::ZERO,
+            fruitless_time: Duration::ZERO,
+        });
+        Some(self.entries.len() - 1)
+    }
+
+    pub fn expire(&mut self, now: Timestamp) {
+        self.entries.retain_mut(|entry| {
+            let silence = now.since(entry.last_heard);
+            let timeout = if entry.request.intent.set_aside { SET_ASIDE_SILENCE_MAX } else { INACTIVITY_TIMEOUT };
+            entry.is_active &= silence <= timeout;
+            silence <= POSITION_LIFETIME
+        });
+    }
+
+    /// The indices of the active entries: users by share, and each user's requests by age.
+    ///
+    /// Hosts rank users differently, so two requests for several hosts could each collect what the other lacks. Such a
+    /// request is therefore preceded by all that outrank it in an order that every host agrees on.
+    pub fn service_order(&self, usage: &UsageAccounts) -> Vec<usize> {
+        let mut fair: Vec<(f64, u64, usize)> = (self.entries.iter().enumerate())
+            .filter(|(_, entry)| entry.is_active)
+            .map(|(index, entry)| (usage.share(&entry.request.user), entry.submitted_unix_micros, index))
+            .collect();
+        fair.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then((a.1, a.2).cmp(&(b.1, b.2))));
+        let rank = |index: usize| self.entries[index].request.multi_host_rank.map(|rank| (rank, index));
+        let mut multi_host: Vec<_> = fair.iter().filter_map(|(.., index)| rank(*index)).collect();
+        multi_host.sort_unstable();
+        let (mut multi_host, mut order) = (multi_host.into_iter().peekable(), Vec::with_capacity(fair.len()));
+        for (.., index) in fair {
+            let Some(own_rank) = rank(index) else {
+                order.push(index);
+                continue;
+            };
+            while let Some((_, index)) = multi_host.next_if(|rank| *rank <= own_rank) {
+                order.push(index);
+            }
+        }
+        order
+    }
+
+    fn make_room_for(&mut self, user: &User) -> Option<()> {
+        let own_count = self.entries.iter().filter(|entry| entry.request.user == *user).count();
+        let is_at_user_limit = own_count >= WAITERS_PER_USER_MAX;
+        if !is_at_user_limit && self.entries.len() < WAITERS_MAX {
+            return Some(());
+        }
+        let is_expendable = |entry: &QueueEntry| !entry.is_active && (entry.request.user == *user || !is_at_user_limit);
+        let evicted = self.entries.iter().position(is_expendable).or_else(|| {
+            let mut counts = BTreeMap::<&User, usize>::new();
+            self.entries.iter().for_each(|entry| *counts.entry(&entry.request.user).or_default() += 1);
+            let (largest, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+            self.entries.iter().rposition(|entry| count > own_count + 1 && entry.request.user == *largest)
+        })?;
+        self.entries.remove(evicted);
+        Some(())
+    }
+}

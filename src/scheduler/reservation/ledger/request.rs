@@ -1,0 +1,119 @@
+//! A request as the ledger sees it, whichever kind of claim brought it.
+
+use crate::model::job::{ClaimDetails, ClaimIntent, JobId};
+use crate::model::reservation::RequestId;
+use crate::model::{Claim, NodeId};
+
+pub(super) const ALL_GPUS_MASK: u32 = Claim::JOB_SLOT - 1;
+
+/// The unit of fair sharing and of limits.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum User {
+    Named(String),
+    /// All senders of claims without details on this login host.
+    Anonymous(NodeId),
+}
+
+impl User {
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Named(name) => Some(name),
+            Self::Anonymous(_) => None,
+        }
+    }
+}
+
+/// What a request needs on this host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Demand {
+    /// The acceptable GPUs or the job slot, as in [`Claim::fitting`], and the number needed.
+    pub fitting: u32,
+    pub count: u8,
+    pub cpus: u32,
+    pub memory_mib: u32,
+    /// The memory that must be measured as free. At least `memory_mib`.
+    pub free_memory_mib: u32,
+}
+
+impl Demand {
+    pub fn has_gpus(&self) -> bool {
+        self.fitting & ALL_GPUS_MASK != 0
+    }
+
+    pub fn has_amounts(&self) -> bool {
+        self.cpus > 0 || self.free_memory_mib > 0
+    }
+
+    pub fn gpu_count(&self) -> u32 {
+        if self.has_gpus() { self.count.into() } else { 0 }
+    }
+
+    /// Whether the two could need the same resource.
+    pub fn competes_with(&self, other: &Self) -> bool {
+        self.fitting & other.fitting != 0 || self.has_amounts() && other.has_amounts()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Request {
+    pub requester: NodeId,
+    pub number: u64,
+    pub user: User,
+    pub demand: Demand,
+    /// The waiter only keeps its position, because its other conditions (low load, say) are not met here.
+    pub is_placeholder: bool,
+    pub intent: ClaimIntent,
+    pub time_limit_seconds: Option<u32>,
+    pub submitted_unix_micros: Option<u64>,
+    /// For a request for several hosts: its rank among such requests, which is the same on every host.
+    pub multi_host_rank: Option<(u64, u64, JobId)>,
+    pub followers: u32,
+}
+
+impl Request {
+    pub fn anonymous(requester: NodeId, claim: Claim) -> Self {
+        Self {
+            requester,
+            number: claim.request,
+            user: User::Anonymous(requester),
+            demand: Demand { fitting: claim.fitting, count: claim.count, ..Demand::default() },
+            is_placeholder: claim.fitting == 0,
+            intent: ClaimIntent::default(),
+            time_limit_seconds: None,
+            submitted_unix_micros: None,
+            multi_host_rank: None,
+            followers: 0,
+        }
+    }
+
+    pub fn detailed(requester: NodeId, claim: Claim, details: &ClaimDetails) -> Self {
+        let mut demand = Demand {
+            fitting: claim.fitting,
+            count: claim.count,
+            cpus: details.cpus.into(),
+            memory_mib: details.memory_mib,
+            free_memory_mib: details.memory_mib.max(details.min_free_memory_mib),
+        };
+        // The job slot stands in for amounts, so a request that states them does not need it.
+        if demand.has_amounts() && claim.fitting == Claim::JOB_SLOT {
+            (demand.fitting, demand.count) = (0, 0);
+        }
+        let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
+        Self {
+            user: User::Named(details.user.clone()),
+            demand,
+            intent: details.intent,
+            time_limit_seconds: details.time_limit_seconds,
+            submitted_unix_micros: Some(details.submitted_unix_micros),
+            multi_host_rank: (details.hosts > 1).then_some(rank),
+            followers: details.followers,
+            ..Self::anonymous(requester, claim)
+        }
+    }
+
+    /// Whether `number` is any attempt of this request.
+    pub fn has_waiter(&self, requester: NodeId, number: u64) -> bool {
+        let waiter = |number| RequestId::decode(number).map_or(number, |id| RequestId { attempt: 0, ..id }.encode());
+        self.requester == requester && waiter(self.number) == waiter(number)
+    }
+}

@@ -1,0 +1,118 @@
+use super::super::queue::{WAITERS_MAX, WAITERS_PER_USER_MAX};
+use super::*;
+
+#[test]
+fn newcomer_gets_the_next_released_gpu() {
+    let mut ledger = full_ledger();
+    let (sweep, newcomer) = (job("ada", 10, 1), job("bob", 11, 1));
+    assert_eq!(sweep.reason(&mut ledger, 1), Some(WaitReason::Gpus));
+    assert_eq!(newcomer.ask(&mut ledger, 2).0, NotNow(0));
+    job("ada", 0, 1).end(&mut ledger, 3);
+    assert_eq!(sweep.reason(&mut ledger, 3), Some(WaitReason::EarlierJobs));
+    assert!(newcomer.start(&mut ledger, 3));
+}
+
+#[test]
+fn own_requests_are_served_by_age() {
+    let mut ledger = full_ledger();
+    let (older, newer) = (job("ada", 10, 1), job("ada", 11, 1));
+    assert!(!newer.start(&mut ledger, 1) && !older.start(&mut ledger, 2));
+    job("ada", 0, 1).end(&mut ledger, 3);
+    assert!(!newer.start(&mut ledger, 3) && older.start(&mut ledger, 3));
+}
+
+#[test]
+fn past_use_halves_every_day() {
+    let mut ledger = full_ledger();
+    let day = 24 * 3_600;
+    (0..4).for_each(|number| job("ada", number, 1).end(&mut ledger, day));
+    let mut skipping = ledger.clone();
+    skipping.skip_quiet_time(24 * HOUR);
+    for minute in 1..=24 * 60 {
+        ledger.end_dead_reservations(at_seconds(day + minute * 60), |_| true);
+    }
+    for ledger in [ledger, skipping] {
+        let shares: Vec<_> = ledger.user_shares().collect();
+        assert!(matches!(shares[..], [("ada", share)] if (share - 0.25).abs() < 1e-6), "{shares:?}");
+    }
+}
+
+#[test]
+fn brief_past_use_decides_on_a_single_gpu() {
+    let mut ledger = ledger_with_free_gpus(1);
+    let (running, sweep, newcomer) = (job("ada", 0, 1), job("ada", 1, 1), job("bob", 2, 1));
+    assert!(running.start(&mut ledger, 0) && !sweep.start(&mut ledger, 0) && !newcomer.start(&mut ledger, 0));
+    running.end(&mut ledger, 1);
+    assert!(!sweep.start(&mut ledger, 2) && newcomer.start(&mut ledger, 2));
+}
+
+#[test]
+fn login_as_another_account_charges_both() {
+    let mut ledger = ledger_with_free_gpus(0b1111);
+    assert_eq!(job("ada", 1, 2).ask(&mut ledger, 0).0, Given(0b11));
+    job("shared", 1, 2).hold(&mut ledger, 0, 0, 0);
+    assert_eq!(ledger.user_shares().collect::<Vec<_>>(), [("ada", 0.5), ("shared", 0.5)]);
+}
+
+#[test]
+fn older_login_hosts_take_turns() {
+    let mut ledger = ledger_with_free_gpus(0b11);
+    assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(0b01));
+    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), Given(0b10));
+    assert_eq!(ledger.submit_claim(1, 1, job_claim(3)), NotNow(0));
+    assert_eq!(ledger.submit_claim(2, 2, job_claim(4)), NotNow(0));
+    ledger.submit_claim(3, 1, job_claim(1).cancellation());
+    assert_eq!(ledger.submit_claim(3, 1, job_claim(3)), NotNow(1));
+    assert_eq!(ledger.submit_claim(3, 2, job_claim(4)), Given(0b01));
+}
+
+#[test]
+fn queue_limits_leave_room_for_other_users() {
+    let mut ledger = full_ledger();
+    let mut numbers = 10..;
+    for (index, user) in ["ada", "bob", "cat", "dan"].into_iter().enumerate() {
+        for number in numbers.by_ref().take(WAITERS_PER_USER_MAX + 2) {
+            let TestJob { claim, details, .. } = job(user, number, 1);
+            ledger.queue.enqueue(at_seconds(0), &request::Request::detailed(LOGIN_HOST, claim, &details), true);
+        }
+        assert_eq!(ledger.waiting_count(), (index + 1) * WAITERS_PER_USER_MAX);
+    }
+    let newcomer = job("eve", 5, 1);
+    assert!(!newcomer.start(&mut ledger, 0));
+    assert_eq!(ledger.waiting_count(), WAITERS_MAX);
+    job("ada", 0, 1).end(&mut ledger, 1);
+    assert_eq!(ledger.take_waiters_to_wake(at_seconds(1)), [(LOGIN_HOST, request_id(5))]);
+}
+
+#[test]
+fn waiting_count_includes_sleeping_requests() {
+    let mut ledger = full_ledger();
+    job("ada", 10, 1).ask(&mut ledger, 0);
+    job("ada", 11, 1).with(|details| details.followers = 998).ask(&mut ledger, 0);
+    assert_eq!(ledger.waiting_count(), 1_000);
+}
+
+#[test]
+fn gpu_limit_applies_to_each_user() {
+    let mut ledger = ledger_with_free_gpus(0b1111);
+    ledger.set_limits(HostLimits { max_gpus_per_user: Some(2), ..HostLimits::default() });
+    assert_eq!(job("cat", 0, 3).setting_aside().reason(&mut ledger, 0), Some(WaitReason::UserLimit));
+    assert!(job("ada", 1, 2).start(&mut ledger, 0));
+    assert_eq!(job("ada", 2, 1).reason(&mut ledger, 0), Some(WaitReason::UserLimit));
+    assert_eq!(job("ada", 3, 1).hold(&mut ledger, 0, 0, 0), HoldReservationAnswer::Unavailable);
+    assert!(job("bob", 4, 2).start(&mut ledger, 0));
+    job("ada", 1, 2).end(&mut ledger, 1);
+    assert!(job("ada", 2, 1).start(&mut ledger, 1));
+}
+
+#[test]
+fn job_longer_than_the_limit_is_refused() {
+    let mut ledger = ledger_with_free_gpus(0b1111);
+    ledger.set_limits(HostLimits { max_job_time_seconds: Some(60), ..HostLimits::default() });
+    for (number, limit, starts) in [(1, Some(61), false), (2, Some(60), true), (3, None, true)] {
+        assert_eq!(
+            job("ada", number, 1).with(|details| details.time_limit_seconds = limit).start(&mut ledger, 0),
+            starts
+        );
+    }
+}

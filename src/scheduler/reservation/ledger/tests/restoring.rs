@@ -1,0 +1,55 @@
+use HoldReservationAnswer::Unavailable;
+
+use super::amounts::cpu_job;
+use super::*;
+
+#[test]
+fn amounts_are_restored_after_a_restart() {
+    let mut ledger = ReservationLedger::new(at_seconds(0));
+    ledger.record_host_sample(at_seconds(0), HostSample { load: 3.0, ..IDLE_HOST });
+    assert_eq!(cpu_job("bob", 2, 1).ask(&mut ledger, 0).0, NotNow(RETRY_SOON_BIT));
+    let running = cpu_job("ada", 1, 3).with(|details| details.memory_mib = 1_000);
+    assert_eq!(running.hold(&mut ledger, 1, Claim::JOB_SLOT, 600), held(0));
+    assert_eq!(ledger.reserved_resources(), Resources { gpus: 0, cpus: 3, memory_mib: 1_000 });
+    assert!(cpu_job("bob", 2, 1).start(&mut ledger, 5) && !cpu_job("bob", 3, 1).start(&mut ledger, 5));
+}
+
+#[test]
+fn slow_holder_displaces_a_grant_after_a_restart() {
+    let mut ledger = ReservationLedger::new(at_seconds(0));
+    ledger.record_gpu_sample(at_seconds(0), (1, 1));
+    assert_eq!(job("bob", 2, 1).ask(&mut ledger, 30).0, Given(1));
+    assert_eq!(job("cat", 3, 1).hold(&mut ledger, 31, 1, 0), Unavailable, "it is younger than the daemon");
+    assert_eq!(job("ada", 1, 1).hold(&mut ledger, 31, 1, 600), held(1));
+    assert_eq!(job("bob", 2, 1).hold(&mut ledger, 32, 0, 0), Unavailable);
+}
+
+#[test]
+fn restoring_cannot_take_held_granted_or_awaited_gpus() {
+    let mut ledger = ledger_with_free_gpus(0b0111);
+    assert!(job("ada", 1, 1).start(&mut ledger, 0));
+    assert_eq!(job("ada", 2, 1).ask(&mut ledger, 0).0, Given(0b0010));
+    assert!(!job("ada", 3, 2).start(&mut ledger, 0));
+    for gpu in [0b0001, 0b0010, 0b0100] {
+        assert_eq!(job("bob", 4, 1).hold(&mut ledger, 1, gpu, 9_999), Unavailable);
+    }
+    assert_eq!(job("bob", 4, 1).hold(&mut ledger, 1, 0b1000, 9_999), held(0b1000), "this one is in use");
+    assert!(ledger.user_shares().any(|(user, share)| user == "bob" && share >= 0.25));
+}
+
+#[test]
+fn restoring_cannot_take_awaited_cpus() {
+    let mut ledger = ledger_with_free_gpus(0);
+    assert!(cpu_job("ada", 1, 2).start(&mut ledger, 0) && !cpu_job("ada", 2, 4).start(&mut ledger, 0));
+    assert_eq!(cpu_job("bob", 3, 2).hold(&mut ledger, 1, Claim::JOB_SLOT, 9_999), held(0));
+    assert_eq!(ledger.reserved_resources().cpus, 2);
+}
+
+#[test]
+fn only_an_expired_grant_precedes_the_waiters() {
+    let mut ledger = ledger_with_free_gpus(0b11);
+    assert_eq!(job("ada", 1, 1).ask(&mut ledger, 0).0, Given(1));
+    assert!(!job("bob", 2, 3).setting_aside().start(&mut ledger, 121));
+    assert_eq!(job("cat", 3, 1).hold(&mut ledger, 122, 0, 0), Unavailable);
+    assert_eq!(job("ada", 1, 1).hold(&mut ledger, 122, 0, 0), held(1));
+}

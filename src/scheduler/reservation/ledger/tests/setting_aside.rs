@@ -1,0 +1,111 @@
+use super::*;
+
+fn two_host_probe(user: &str, number: u32) -> TestJob {
+    job(user, number, 1).with(|details| (details.hosts, details.intent.is_probe) = (2, true))
+}
+
+/// Ada's job 0 holds one GPU, and the others are free.
+fn ledger_with_long_job() -> ReservationLedger {
+    let mut ledger = ledger_with_free_gpus(0b1111);
+    assert!(job("ada", 0, 1).start(&mut ledger, 0));
+    ledger
+}
+
+#[test]
+fn only_the_chosen_host_sets_gpus_aside() {
+    let mut ledger = ledger_with_long_job();
+    assert_eq!(job("bob", 1, 4).ask(&mut ledger, 0).1.shortfall, Some(25));
+    assert_eq!(ledger.submit_claim(0, 2, queued_claim(7, 4)), NotNow(1));
+    assert_eq!(ledger.set_aside_gpus(), 0);
+    assert_eq!(ledger.submit_claim(0, 3, claim(8, 1)), Given(0b0010));
+}
+
+#[test]
+fn small_requests_do_not_overtake_a_large_one() {
+    let mut ledger = full_ledger();
+    let (sweep, large) = (job("ada", 10, 1), job("bob", 11, 3).setting_aside());
+    for (number, set_aside) in [(0, 0), (1, 0b001), (2, 0b011)] {
+        assert!(!large.start(&mut ledger, 1) && !sweep.start(&mut ledger, 1));
+        assert_eq!(ledger.set_aside_gpus(), set_aside);
+        job("ada", number, 1).end(&mut ledger, 1);
+    }
+    assert!(!sweep.start(&mut ledger, 2) && large.start(&mut ledger, 2));
+}
+
+#[test]
+fn set_aside_survives_two_minutes_of_silence() {
+    let mut ledger = ledger_with_long_job();
+    job("bob", 1, 4).setting_aside().ask(&mut ledger, 0);
+    assert_eq!(job("ada", 2, 1).reason(&mut ledger, 120), Some(WaitReason::SetAside));
+    assert!(job("ada", 2, 1).start(&mut ledger, 121));
+}
+
+#[test]
+fn time_limit_doubles_and_belongs_to_the_host() {
+    let mut ledger = ledger_with_long_job();
+    let mut changes = Vec::new();
+    for hour in 0..200 {
+        let was_set_aside = ledger.set_aside_gpus() != 0;
+        for (number, user) in [(1, "bob"), (2, "cat")] {
+            let shortfall = job(user, number, 4).setting_aside().ask(&mut ledger, 0).1.shortfall;
+            assert!(number == 2 || shortfall.is_some() == (ledger.set_aside_gpus() != 0));
+        }
+        ledger.skip_quiet_time(HOUR);
+        changes.extend((was_set_aside != (ledger.set_aside_gpus() != 0)).then_some(hour + 1));
+    }
+    assert_eq!(changes, [1, 12, 36, 60, 108, 156]);
+}
+
+#[test]
+fn pause_ends_with_the_job_that_caused_it() {
+    let mut ledger = ledger_with_long_job();
+    let large = job("bob", 1, 4).setting_aside();
+    large.ask(&mut ledger, 0);
+    ledger.skip_quiet_time(12 * HOUR);
+    assert!(job("ada", 2, 1).start(&mut ledger, 0));
+    job("ada", 0, 1).end(&mut ledger, 1);
+    assert_eq!(ledger.set_aside_gpus(), 0b1101);
+}
+
+#[test]
+fn host_that_frees_nothing_sends_the_waiter_away() {
+    let mut ledger = full_ledger();
+    let large = job("bob", 10, 4).setting_aside();
+    assert!(large.ask(&mut ledger, 0).1.shortfall.is_some());
+    ledger.skip_quiet_time(12 * HOUR);
+    assert_eq!(large.ask(&mut ledger, 1).1.shortfall, None);
+    assert!(job("bob", 10, 4).ask(&mut ledger, 2).1.shortfall.is_some());
+}
+
+#[test]
+fn probe_is_answered_without_a_grant() {
+    let mut ledger = ledger_with_free_gpus(1);
+    let (answer, details) = two_host_probe("bob", 1).setting_aside().ask(&mut ledger, 0);
+    assert_eq!((answer, details.shortfall), (NotNow(0), Some(0)));
+    assert_eq!((ledger.set_aside_gpus(), ledger.reservations().count()), (1, 0));
+    assert_eq!(ledger.take_waiters_to_wake(at_seconds(0)), []);
+}
+
+#[test]
+fn returned_grant_stays_set_aside() {
+    let mut ledger = ledger_with_free_gpus(1);
+    let taking = job("bob", 1, 1).with(|details| details.hosts = 2);
+    assert_eq!(taking.ask(&mut ledger, 0).0, Given(1));
+    let claim = Claim { waits: true, ..taking.claim.cancellation() };
+    TestJob { claim, ..two_host_probe("bob", 1).setting_aside() }.ask(&mut ledger, 0);
+    assert_eq!(job("bob", 2, 1).reason(&mut ledger, 1), Some(WaitReason::SetAside));
+}
+
+#[test]
+fn hosts_agree_on_competing_multi_host_requests() {
+    for past_user in ["ada", "bob"] {
+        let mut ledger = ledger_with_free_gpus(1);
+        assert!(job(past_user, 0, 1).start(&mut ledger, 0));
+        let (first, second) = (two_host_probe("ada", 1).setting_aside(), two_host_probe("bob", 2).setting_aside());
+        second.ask(&mut ledger, 1);
+        first.ask(&mut ledger, 1);
+        job(past_user, 0, 1).end(&mut ledger, 2);
+        assert_eq!(second.reason(&mut ledger, 2), Some(WaitReason::SetAside));
+        assert_eq!(first.ask(&mut ledger, 2).1.shortfall, Some(0));
+    }
+}

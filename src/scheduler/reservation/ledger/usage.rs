@@ -1,0 +1,82 @@
+//! Each user's share of this host, now and in the recent past.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::request::User;
+
+const HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
+
+/// An account is dropped below this past share. One second of use stays above it for days.
+const PAST_SHARE_MIN: f64 = 1e-9;
+
+/// Beyond this number, the accounts with the least use are dropped.
+const ACCOUNTS_MAX: usize = 1_024;
+
+/// What one user's grants amount to.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Holdings {
+    pub gpus: u32,
+    pub cpus: u32,
+    pub memory_mib: u32,
+    pub has_job_slot: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Account {
+    holdings: Holdings,
+    current_share: f64,
+    /// An exponential moving average of `current_share`.
+    past_share: f64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct UsageAccounts(BTreeMap<User, Account>);
+
+impl UsageAccounts {
+    /// Lets time pass at the current shares.
+    pub fn advance(&mut self, elapsed: Duration) {
+        let weight = 1.0 - (-elapsed.div_duration_f64(HALF_LIFE)).exp2();
+        self.0.retain(|_, account| {
+            account.past_share += (account.current_share - account.past_share) * weight;
+            account.current_share > 0.0 || account.past_share >= PAST_SHARE_MIN
+        });
+        while self.0.len() > ACCOUNTS_MAX {
+            let least = self.shares().min_by(|a, b| a.1.total_cmp(&b.1)).map(|(user, _)| user.clone());
+            self.0.retain(|user, _| Some(user) != least.as_ref());
+        }
+    }
+
+    /// Replaces all current holdings. `share_of` gives their dominant share.
+    pub fn set_holdings<'a>(
+        &mut self,
+        grants: impl Iterator<Item = (&'a User, Holdings)>,
+        share_of: impl Fn(Holdings) -> f64,
+    ) {
+        self.0.values_mut().for_each(|account| account.holdings = Holdings::default());
+        for (user, held) in grants {
+            let total = match self.0.get_mut(user) {
+                Some(account) => &mut account.holdings,
+                None => &mut self.0.entry(user.clone()).or_default().holdings,
+            };
+            total.gpus += held.gpus;
+            total.cpus = total.cpus.saturating_add(held.cpus);
+            total.memory_mib = total.memory_mib.saturating_add(held.memory_mib);
+            total.has_job_slot |= held.has_job_slot;
+        }
+        self.0.values_mut().for_each(|account| account.current_share = share_of(account.holdings));
+    }
+
+    /// The current plus the past share. The user with the lowest is served first.
+    pub fn share(&self, user: &User) -> f64 {
+        self.0.get(user).map_or(0.0, |account| account.current_share + account.past_share)
+    }
+
+    pub fn shares(&self) -> impl Iterator<Item = (&User, f64)> {
+        self.0.iter().map(|(user, account)| (user, account.current_share + account.past_share))
+    }
+
+    pub fn gpus_held_by(&self, user: &User) -> u32 {
+        self.0.get(user).map_or(0, |account| account.holdings.gpus)
+    }
+}

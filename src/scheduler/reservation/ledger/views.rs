@@ -1,0 +1,111 @@
+//! What the ledger shows to reports and job lists.
+
+use super::ReservationLedger;
+use super::grant::ReservationOwner;
+use super::plan::Pool;
+use super::request::{ALL_GPUS_MASK, Demand, User};
+use crate::model::Timestamp;
+use crate::model::job::{HeldJob, Resources};
+
+/// A reservation that has a holder.
+#[derive(Clone, Copy, Debug)]
+pub struct RunningJob<'a> {
+    /// The request number of its claim.
+    pub request: u64,
+    /// `None` for an older holder.
+    pub job: Option<&'a HeldJob>,
+    /// The holder. The name is present even if this host does not share names.
+    pub owner: &'a ReservationOwner,
+    /// The user who claimed it, if the claim named one.
+    pub submitter: Option<&'a str>,
+    /// One bit per GPU.
+    pub gpu_mask: u32,
+    /// What is reserved.
+    pub resources: Resources,
+    /// When it was granted.
+    pub started_at: Timestamp,
+    /// Time since any of its GPUs was last seen in use.
+    pub gpu_idle_seconds: Option<u32>,
+}
+
+impl ReservationLedger {
+    /// The GPUs, start time and shared user name of each reservation of GPUs.
+    pub fn reservations(&self) -> impl Iterator<Item = (u32, Timestamp, Option<&str>)> {
+        self.grants.iter().filter(|grant| grant.gpu_mask() != 0).map(|grant| {
+            let holder = grant.holder.as_ref().filter(|_| self.shares_user_names);
+            (grant.gpu_mask(), grant.granted_at, holder.and_then(|holder| holder.owner.name.as_deref()))
+        })
+    }
+
+    /// The jobs that run on this host.
+    pub fn held_jobs(&self) -> impl Iterator<Item = RunningJob<'_>> {
+        self.grants.iter().filter_map(|grant| {
+            let holder = grant.holder.as_ref()?;
+            Some(RunningJob {
+                request: grant.request,
+                job: holder.job.as_ref(),
+                owner: &holder.owner,
+                submitter: grant.claimant.as_ref().and_then(User::name),
+                gpu_mask: grant.gpu_mask(),
+                resources: sum([(grant.devices, grant.cpus, grant.memory_mib)].into_iter()),
+                started_at: grant.granted_at,
+                gpu_idle_seconds: grant.gpu_idle_seconds(self.measured.gpus_sampled_at),
+            })
+        })
+    }
+
+    /// The mask of all granted GPUs, and that of the GPUs that have a holder.
+    #[must_use]
+    pub fn granted_gpus(&self) -> (u32, u32) {
+        self.grants.iter().fold((0, 0), |(all, held), grant| {
+            (all | grant.gpu_mask(), if grant.holder.is_some() { held | grant.gpu_mask() } else { held })
+        })
+    }
+
+    /// The sum of all grants.
+    #[must_use]
+    pub fn reserved_resources(&self) -> Resources {
+        sum(self.grants.iter().map(|grant| (grant.devices, grant.cpus, grant.memory_mib)))
+    }
+
+    /// The mask of the GPUs that are kept idle for waiting requests.
+    #[must_use]
+    pub fn set_aside_gpus(&self) -> u32 {
+        self.set_aside_parts().fold(0, |mask, part| mask | part.devices) & ALL_GPUS_MASK
+    }
+
+    /// Everything that is kept idle for waiting requests.
+    #[must_use]
+    pub fn set_aside_resources(&self) -> Resources {
+        sum(self.set_aside_parts().map(|part| (part.devices, part.cpus, part.memory_mib)))
+    }
+
+    /// The number of requests that wait for GPUs, CPUs or memory, including those that sleep on their login hosts.
+    #[must_use]
+    pub fn waiting_count(&self) -> usize {
+        let needs_resources = |demand: &Demand| demand.has_gpus() || demand.has_amounts();
+        (self.queue.active_requests())
+            .filter(|request| !request.is_placeholder && needs_resources(&request.demand))
+            .fold(0, |count: usize, request| count.saturating_add(request.followers as usize).saturating_add(1))
+    }
+
+    /// Each named user's current plus past share. The lowest is served first, and a user who is not listed has none.
+    pub fn user_shares(&self) -> impl Iterator<Item = (&str, f64)> {
+        self.usage.shares().filter_map(|(user, share)| Some((user.name()?, share)))
+    }
+
+    fn set_aside_parts(&self) -> impl Iterator<Item = Pool> {
+        (self.plan.allotments.iter())
+            .filter(|(index, allotment)| allotment.is_set_aside && self.queue.entries[*index].request.intent.set_aside)
+            .map(|(_, allotment)| allotment.kept)
+    }
+}
+
+/// Adds up device masks, CPUs and memory.
+fn sum(parts: impl Iterator<Item = (u32, u32, u32)>) -> Resources {
+    parts.fold(Resources::default(), |total, (devices, cpus, memory_mib)| Resources {
+        gpus: total.gpus.saturating_add((devices & ALL_GPUS_MASK).count_ones() as u8),
+        cpus: total.cpus.saturating_add(u16::try_from(cpus).unwrap_or(u16::MAX)),
+        memory_mib: total.memory_mib.saturating_add(memory_mib),
+    })
+}

@@ -1,0 +1,100 @@
+//! Chooses the hosts that set resources aside for a large request.
+
+use std::collections::BTreeMap;
+
+use super::SET_ASIDE_SILENCE_MAX;
+use crate::model::job::{AnswerDetails, WaitReason};
+use crate::model::{NodeId, Timestamp};
+
+/// What the hosts that answer with details have said, and which of them are chosen.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SetAsideChoice {
+    hosts: BTreeMap<NodeId, Outlook>,
+    /// A chosen host that has reached its time limit, until the user is told.
+    pub expired_host: Option<NodeId>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Outlook {
+    details: AnswerDetails,
+    heard_at: Timestamp,
+    was_heard_this_round: bool,
+    is_chosen: bool,
+    expiry_count: u32,
+}
+
+impl Outlook {
+    fn is_ready(&self) -> bool {
+        self.was_heard_this_round && self.details.shortfall == Some(0)
+    }
+}
+
+impl SetAsideChoice {
+    pub fn record_answer(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
+        let outlook = self.hosts.entry(host).or_default();
+        (outlook.heard_at, outlook.was_heard_this_round) = (now, true);
+        let Some(reason) = details.reason else {
+            outlook.details =
+                AnswerDetails { reason: None, shortfall: outlook.details.shortfall.map(|old| old.max(1)) };
+            return;
+        };
+        outlook.details = details;
+        if details.shortfall.is_none()
+            && std::mem::take(&mut outlook.is_chosen)
+            && !matches!(reason, WaitReason::UserLimit | WaitReason::NoEligibleHost)
+        {
+            outlook.expiry_count += 1;
+            self.expired_host = Some(host);
+        }
+    }
+
+    /// Records that `host` has granted the request. Returns false if it does not answer with details.
+    pub fn record_grant(&mut self, host: NodeId) -> bool {
+        self.hosts.get_mut(&host).map(|outlook| outlook.details.shortfall = Some(0)).is_some()
+    }
+
+    pub fn withdraw(&mut self, host: NodeId) {
+        if let Some(outlook) = self.hosts.get_mut(&host) {
+            (outlook.is_chosen, outlook.details.shortfall) = (false, None);
+        }
+    }
+
+    /// Chooses `count` hosts. A choice is kept, unless another host is ready. A host that has expired is tried last.
+    pub fn choose(&mut self, now: Timestamp, count: usize) {
+        let mut candidates = Vec::new();
+        for (host, outlook) in &mut self.hosts {
+            let was_chosen = std::mem::take(&mut outlook.is_chosen);
+            let is_current =
+                outlook.was_heard_this_round || was_chosen && now.since(outlook.heard_at) <= SET_ASIDE_SILENCE_MAX;
+            if let Some(shortfall) = outlook.details.shortfall.filter(|_| is_current) {
+                candidates.push(((shortfall > 0, !was_chosen, outlook.expiry_count, shortfall, *host), outlook));
+            }
+        }
+        candidates.sort_unstable_by_key(|(key, _)| *key);
+        candidates.into_iter().take(count).for_each(|(_, outlook)| outlook.is_chosen = true);
+    }
+
+    pub fn end_round(&mut self) {
+        self.hosts.values_mut().for_each(|outlook| outlook.was_heard_this_round = false);
+    }
+
+    pub fn is_chosen(&self, host: NodeId) -> bool {
+        self.hosts.get(&host).is_some_and(|outlook| outlook.is_chosen)
+    }
+
+    pub fn chosen_hosts(&self) -> impl Iterator<Item = NodeId> {
+        self.hosts.iter().filter(|(_, outlook)| outlook.is_chosen).map(|(host, _)| *host)
+    }
+
+    pub fn ready_count(&self) -> usize {
+        self.hosts.values().filter(|outlook| outlook.is_ready()).count()
+    }
+
+    pub fn reason(&self, host: NodeId) -> Option<WaitReason> {
+        self.hosts.get(&host)?.details.reason
+    }
+
+    pub fn has_answers(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+}
