@@ -88,6 +88,10 @@ pub(crate) fn default_daemon(environment: &Environment, console: &Console) -> Da
 /// Adds an exit code and a hint to a client error.
 #[must_use]
 pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
+    if let Some(hint) = daemon.shared_network_owner().and_then(|owner| shared_network_hint(error, owner)) {
+        let exit = if matches!(error, ClientError::NoDaemon(_)) { Exit::NoDaemon } else { Exit::Refused };
+        return Failure::new(exit, error, hint);
+    }
     let (exit, hint) = match error {
         ClientError::Settings(_) => {
             (Exit::Usage, "use an IP address instead of the name, or correct the settings".to_owned())
@@ -138,6 +142,24 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
     Failure::new(exit, error, hint)
 }
 
+/// The hint for a user of the network that `owner` shares, if the usual one does not apply.
+pub(crate) fn shared_network_hint(error: &ClientError, owner: &str) -> Option<String> {
+    match error {
+        ClientError::NoDaemon(_) => Some(format!(
+            "{owner} shares no network on this host; use one of its hosts, ask {owner} to run 'peermon net up --share \
+             USERS', or stop using it with 'peermon net leave'"
+        )),
+        ClientError::Untrusted(_) => Some(format!(
+            "the listener does not run as {owner} and may be an impostor; tell {owner} or an administrator"
+        )),
+        ClientError::Refused(reason) if private_daemon_hint(reason).is_some() => Some(format!(
+            "ask {owner} to include you in 'peermon net up --share USERS', or stop using it with 'peermon net leave'"
+        )),
+        ClientError::Refused(reason) if reason.contains("root") => Some(format!("ask {owner}, who owns this network")),
+        _ => None,
+    }
+}
+
 /// The hint for a refusal by another user's private daemon, if `reason` is one.
 pub(crate) fn private_daemon_hint(reason: &str) -> Option<String> {
     let (uid, _) = reason.strip_prefix("the private daemon of user ")?.split_once(' ')?;
@@ -146,8 +168,9 @@ pub(crate) fn private_daemon_hint(reason: &str) -> Option<String> {
 
 fn other_users_network_advice(owner: &str) -> String {
     format!(
-        "the private network of user {owner}, which cannot be shared; start your own with 'peermon net up HOSTS', or ask \
-         an administrator to install peermon for all users"
+        "the private network of user {owner}, which you can use with 'peermon net join {owner}' if {owner} shares it \
+         with you; otherwise start your own with 'peermon net up HOSTS', or ask an administrator to install peermon for \
+         all users"
     )
 }
 

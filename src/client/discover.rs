@@ -1,13 +1,15 @@
 //! Daemon discovery and the trust check.
 //!
 //! While the daemon is down, any local user can bind its port and serve false data. Discovery therefore accepts only a
-//! listener that runs as root, as user `peermon` or as the current user. Others are skipped and reported.
+//! listener that runs as root, as user `peermon` or as the current user. Others are skipped and reported. The
+//! socket of a shared network must belong to the account that it names.
 
 use std::fmt;
 use std::fs;
 use std::io;
 use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::{Client, ClientError};
@@ -105,8 +107,27 @@ pub(super) fn connect(
         DaemonSelector::OfPort(port) => {
             connect_first_trusted(candidate_endpoints(environment, privileges::current_uid(), *port), timeout)
         }
-        DaemonSelector::At(location) => connect_without_trust_check(location, timeout),
+        DaemonSelector::At(location) => {
+            let client = connect_without_trust_check(location, timeout)?;
+            match daemon.shared_network_owner().map(|owner| check_listener_owner(&client.peer, owner)) {
+                Some(Err(why)) => Err(ClientError::Untrusted(vec![Attempt { at: client.daemon, why }])),
+                Some(Ok(())) | None => Ok(client),
+            }
+        }
     }
+}
+
+/// Checks that the listener runs as the user called `owner`.
+fn check_listener_owner(peer: &PeerConnection, owner: &str) -> Result<(), SkipReason> {
+    /// Holders and waiters connect every second, which is too often to ask a directory service.
+    static KNOWN_OWNER: OnceLock<(String, u32)> = OnceLock::new();
+    let [uid] = peer.peer_uids().map_err(|_| SkipReason::Unknown)?[..] else { return Err(SkipReason::Unknown) };
+    let is_known = KNOWN_OWNER.get().is_some_and(|(known_name, known_uid)| known_name == owner && *known_uid == uid);
+    if !is_known && privileges::uid_of_user(owner) != Some(uid) {
+        return Err(SkipReason::Stranger { uid });
+    }
+    KNOWN_OWNER.get_or_init(|| (owner.to_owned(), uid));
+    Ok(())
 }
 
 /// Connects to the first trusted candidate.

@@ -10,6 +10,7 @@ use super::lines::FileWarning;
 use super::paths::{self, Environment};
 use super::seeds::HostAddress;
 use super::values::{Port, ValueError};
+use crate::os::net::shared_socket;
 use crate::os::process::privileges;
 
 /// Selects the daemon that a client connects to.
@@ -17,7 +18,8 @@ use crate::os::process::privileges;
 pub enum DaemonSelector {
     /// The local daemon with this client port, if it runs as a trusted user.
     OfPort(Port),
-    /// The daemon at this address, whichever user runs it.
+    /// The daemon at this address, whichever user runs it. The socket of a shared network, `@peermon/net/OWNER`, must
+    /// belong to that owner.
     At(DaemonLocation),
 }
 
@@ -96,11 +98,19 @@ pub fn parse_env_variable<T: FromStr<Err = ValueError>>(
 }
 
 impl DaemonSelector {
+    /// The owner of the network, if this selects one that another user shares.
+    pub(crate) fn shared_network_owner(&self) -> Option<&str> {
+        match self {
+            Self::At(DaemonLocation::Socket(path)) => shared_socket::owner(path),
+            Self::At(DaemonLocation::Tcp(_)) | Self::OfPort(_) => None,
+        }
+    }
+
     /// Whether anything shows that this daemon is installed or has been running: a configuration or a socket directory.
     pub(crate) fn appears_installed(&self, environment: &Environment) -> bool {
         let has_directory = |file: &std::path::Path| file.parent().is_some_and(std::path::Path::exists);
         match self {
-            Self::At(DaemonLocation::Socket(path)) => path.exists(),
+            Self::At(DaemonLocation::Socket(path)) => shared_socket::owner(path).is_some() || path.exists(),
             Self::At(DaemonLocation::Tcp(_)) => false,
             Self::OfPort(port) => {
                 let endpoints = paths::candidate_endpoints(environment, privileges::current_uid(), *port);

@@ -139,6 +139,16 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
     Err(first_error.expect("there is at least one candidate value"))
 }
 
+/// Returns `text` without setting `name`.
+pub fn remove(path: &Path, text: &str, name: &SettingName) -> Result<String, FileWarning> {
+    let mut document = parse(path, text)?;
+    let root: &mut dyn TableLike = document.as_table_mut();
+    if let Some(table) = name.tables.iter().try_fold(root, |table, key| table.get_mut(key)?.as_table_like_mut()) {
+        table.remove(&name.key);
+    }
+    Ok(document.to_string())
+}
+
 fn parse(path: &Path, text: &str) -> Result<DocumentMut, FileWarning> {
     text.parse().map_err(|error: toml_edit::TomlError| toml_error(path, text, error.span(), error.message()))
 }

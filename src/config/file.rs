@@ -21,6 +21,7 @@ use super::values::{
 };
 use crate::model::parse::{excerpt, size};
 use crate::model::{HostName, Label};
+use crate::os::net::shared_socket;
 use crate::scheduler::placement::{Filter, HostPattern};
 
 /// Defines one table of the file. Every key is optional and is named only once, here.
@@ -324,7 +325,9 @@ impl FileSettings {
 
     fn resolve_paths(&mut self, dir: &Path) {
         let Self { gossip, dns, client, .. } = self;
-        if let Some(DaemonLocation::Socket(path)) = &mut client.socket {
+        if let Some(DaemonLocation::Socket(path)) = &mut client.socket
+            && shared_socket::owner(path).is_none()
+        {
             *path = dir.join(&path);
         }
         for path in [&mut gossip.machines, &mut gossip.valid_ips, &mut gossip.key_file, &mut dns.key_file] {

@@ -21,6 +21,7 @@ pub mod policy_name;
 pub mod pools;
 pub mod seeds;
 pub mod sense;
+pub mod sharing;
 pub mod ssh_hosts;
 pub mod valid_ips;
 pub mod values;

@@ -70,6 +70,12 @@ impl Environment {
         }
     }
 
+    /// The name of the variable that selects a daemon, if one is set.
+    pub(crate) fn daemon_variable(&self) -> Option<&'static str> {
+        let port = self.client_port.as_ref().map(|_| "PEERMON_CLIENT_PORT");
+        self.socket.as_ref().map(|_| "PEERMON_SOCKET").or(port)
+    }
+
     /// The user's `peermon` configuration directory.
     fn user_config_dir(&self) -> Option<PathBuf> {
         self.config_folder.as_ref().map(|dir| dir.join("peermon"))

@@ -37,6 +37,7 @@ use signal_hook::iterator::Signals;
 use tracing::{error, info, warn};
 
 use crate::config::paths::{DaemonScope, RuntimeDirs};
+use crate::config::sharing::Colleagues;
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
@@ -63,6 +64,8 @@ pub struct StartOptions {
     pub settings: DaemonSettings,
     /// Where metrics are read, usually `/proc`.
     pub proc_root: PathBuf,
+    /// The other accounts that a private daemon serves.
+    pub colleagues: Vec<Colleagues>,
     /// Whether the daemon runs in the background, with a pid file and log next to its socket.
     pub detached: bool,
     /// Whether its stderr is systemd's journal, which adds the time to each line and takes a priority.

@@ -3,12 +3,13 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::gethostname;
 use tracing::{info, warn};
 
+use super::clients::colleagues::ColleagueListener;
 use super::file_limit::FILE_LIMIT_TARGET;
 use super::files::{FilesError, read_keyring, read_seeds, read_valid_ips};
 use super::log::Log;
@@ -19,10 +20,12 @@ use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
+use crate::config::sharing::Colleagues;
 use crate::config::values::Port;
 use crate::model::{HostName, HostNameError, NetworkList};
 use crate::os::clock;
 use crate::os::fs::runtime::{self, ClientListenSocket, PidFile, SocketAccess, SocketSetupError};
+use crate::os::net::shared_socket;
 use crate::os::net::sockets::{BindError, GossipSockets};
 use crate::os::process::privileges::{self, Account, MemoryProtection, PrivilegeDropError};
 
@@ -60,6 +63,17 @@ pub enum StartError {
     /// The client socket cannot be created.
     #[error(transparent)]
     ClientSocket(#[from] SocketSetupError),
+    /// The shared socket is named after its owner, whose name cannot be looked up.
+    #[error("cannot share the network: user {0} has no name on this host")]
+    UnnamedOwner(u32),
+    /// The shared socket cannot be created.
+    #[error("cannot share the network at {}: {error}", .path.display())]
+    SharedSocket {
+        /// The socket.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
     /// This host's address or metadata cannot be advertised.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -96,6 +110,8 @@ pub(super) struct Listeners {
     pub unix: Option<ClientListenSocket>,
     /// The socket for group `peermon-admin`, which may drain this host.
     pub admin: Option<ClientListenSocket>,
+    /// The socket for the colleagues of a private daemon's owner.
+    pub shared: Option<ColleagueListener>,
     pub tcp: Option<TcpListener>,
     pub legacy_tcp: Option<TcpListener>,
     _pid: Option<PidFile>,
@@ -186,6 +202,7 @@ impl Listeners {
         };
         let admin =
             unix.as_ref().filter(|_| options.settings.scope == DaemonScope::System).and_then(create_admin_socket);
+        let shared = listen_for_colleagues(&options.colleagues)?;
         let mut pid = None;
         if let (true, Some(socket)) = (options.detached, &unix) {
             runtime::spawn_file_touching_thread(socket.path());
@@ -195,7 +212,7 @@ impl Listeners {
                 warn!("cannot open the log file {}: {error}", path.display());
             }
         }
-        Ok(Self { unix, admin, tcp, legacy_tcp: None, _pid: pid })
+        Ok(Self { unix, admin, shared, tcp, legacy_tcp: None, _pid: pid })
     }
 }
 
@@ -259,6 +276,17 @@ fn create_admin_socket(socket: &ClientListenSocket) -> Option<ClientListenSocket
     socket_result
         .inspect_err(|error| warn!("only root can drain this host: {error} (is user peermon in group peermon-admin?)"))
         .ok()
+}
+
+fn listen_for_colleagues(colleagues: &[Colleagues]) -> Result<Option<ColleagueListener>, StartError> {
+    if colleagues.is_empty() {
+        return Ok(None);
+    }
+    let uid = privileges::current_uid();
+    let path = shared_socket::path(&privileges::name_of_user(uid).ok_or(StartError::UnnamedOwner(uid))?);
+    ColleagueListener::start(&path, colleagues.to_vec())
+        .map(Some)
+        .map_err(|error| StartError::SharedSocket { path, error })
 }
 
 /// Raises the descriptor limit towards [`FILE_LIMIT_TARGET`] and returns the result.

@@ -186,7 +186,7 @@ impl Threads {
                 bound_address: address::bound_address(&settings),
                 daemon_user: UserId(privileges::current_uid()),
                 drain_path,
-                // A private daemon serves no other user, and the lookup would load the name service modules.
+                // A private daemon runs facts.d itself, and the lookup would load the name service modules.
                 fact_program_user: (settings.scope == DaemonScope::System)
                     .then(privileges::fact_scripts_uid)
                     .flatten()
@@ -276,6 +276,7 @@ fn serve_clients(
     let admin = listeners.admin.iter().map(|socket| ClientListener::Admin(socket.listener()));
     let all_listeners: Vec<ClientListener<'_>> = unix
         .chain(admin)
+        .chain(listeners.shared.iter().map(ClientListener::Shared))
         .chain(listeners.tcp.iter().map(ClientListener::Tcp))
         .chain(listeners.legacy_tcp.iter().map(ClientListener::Legacy))
         .collect();

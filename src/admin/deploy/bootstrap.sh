@@ -42,6 +42,7 @@ if [ "$looks" = yes ]; then
     say system "$(uname -sm)"
     say libc "$(getconf GNU_LIBC_VERSION 2>/dev/null || ldd --version 2>&1 | head -n 1)"
     say uid "$(id -u)"
+    say user "$(id -un 2>/dev/null)"
     say name "$(uname -n)"
     # Client address and port, then server address and port.
     say reached "${SSH_CONNECTION:-}"

@@ -193,6 +193,9 @@ impl HostError {
                     Some(hint) => return format!("the remote daemon suggests: {}", excerpt(hint, EXCERPT_CHARS_MAX)),
                     None => "check peermon net logs <destination>, then try again",
                 },
+                "share" => {
+                    "build this version of peermon for that host, or remove it with peermon net down <destination>"
+                }
                 "more" => SHELL_STARTUP_FILE_HINT,
                 "cut" => "the connection was interrupted; try again",
                 "linger" => "run ssh <destination> loginctl enable-linger, then try again",

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use super::error::HostError;
 use super::protocol::{AgentReply, DeployedDaemon};
 use super::remote::RemoteReply;
+use crate::config::ssh_hosts::parse_user;
 use crate::os::net::{listeners, udp};
 
 /// The information that bootstrap.sh reports about a host.
@@ -17,6 +18,8 @@ pub(crate) struct HostProfile {
     pub glibc_minor: Option<u32>,
     /// The remote user's ID.
     pub uid: u32,
+    /// The remote user's name, if it has one.
+    pub user: Option<String>,
     /// The seed entry for this host: the address that ssh connected to, or else its name.
     pub seed_address: Option<String>,
     /// The remote data directory.
@@ -46,6 +49,7 @@ impl HostProfile {
             os_and_architecture: reply.first_value_for_keyword("system")?.to_owned(),
             glibc_minor: reply.first_value_for_keyword("libc").and_then(parse_glibc_minor),
             uid: reply.first_value_for_keyword("uid")?.parse().ok()?,
+            user: reply.first_value_for_keyword("user").and_then(|name| parse_user(name).ok()),
             seed_address: seed_address(reply.first_value_for_keyword("reached"), reply.first_value_for_keyword("name")),
             data_dir: reply.first_value_for_keyword("folder")?.to_owned(),
             shared_home_id: reply.first_value_for_keyword("home").map(str::to_owned),

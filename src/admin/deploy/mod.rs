@@ -2,6 +2,7 @@
 //!
 //! Each step of [`up`], [`status`], [`down`] and [`logs`] is one ssh session per host ([`remote`]). `bootstrap.sh` installs
 //! and starts the [`agent`] there, which speaks [`protocol`]. [`store`] holds the key and the host list.
+//! [`sharing`] lets another user join the network.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 pub mod agent;
@@ -16,6 +17,7 @@ pub mod parallel;
 pub mod ports;
 pub mod protocol;
 pub mod remote;
+pub mod sharing;
 pub mod status;
 pub mod store;
 pub mod up;

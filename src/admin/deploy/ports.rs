@@ -116,6 +116,7 @@ mod tests {
 
     fn profile(uid: u32, udp: &[u16], tcp: &[u16]) -> HostProfile {
         HostProfile {
+            user: None,
             build_id: None,
             os_and_architecture: String::new(),
             glibc_minor: None,

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
+use crate::config::sharing::Colleagues;
 use crate::config::values::Port;
 use crate::model::DaemonStatus;
 
@@ -37,6 +38,9 @@ pub(crate) struct DaemonSpec {
     pub key: String,
     /// A fingerprint of both files.
     pub files: String,
+    /// The users and `@groups` that the daemon also serves.
+    #[serde(default)]
+    pub share: Vec<String>,
 }
 
 /// The agent's reply.
@@ -89,11 +93,21 @@ pub(crate) struct StatusSummary {
     pub others: u32,
     pub isolated: bool,
     pub keyed: bool,
+    /// The users and `@groups` that the daemon also serves.
+    #[serde(default)]
+    pub share: Vec<String>,
+    /// Those of them that do not exist on the host.
+    #[serde(default)]
+    pub unknown_share: Vec<String>,
 }
 
-impl From<DaemonStatus> for StatusSummary {
-    fn from(status: DaemonStatus) -> Self {
+impl StatusSummary {
+    /// Summarises a daemon on this host.
+    pub fn new(status: DaemonStatus, share: Vec<String>) -> Self {
+        let is_unknown = |entry: &&String| !entry.parse().is_ok_and(|colleagues: Colleagues| colleagues.exist());
         Self {
+            unknown_share: share.iter().filter(is_unknown).cloned().collect(),
+            share,
             member: NamedHost { name: status.name.to_string(), address: status.address.to_string() },
             version: status.software.into(),
             up_seconds: status.up_seconds,

@@ -293,7 +293,13 @@ mod tests {
     #[test]
     fn request_debug_output_omits_cluster_key() {
         let ports = Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() };
-        let spec = DaemonSpec { ports, machines: String::new(), key: "5ec2e7".into(), files: String::new() };
+        let spec = DaemonSpec {
+            ports,
+            machines: String::new(),
+            key: "5ec2e7".into(),
+            files: String::new(),
+            share: Vec::new(),
+        };
         let request = RemoteRequest::new(&AgentRequest::Start(spec), Duration::ZERO);
         assert!(request.script().contains(r#""key":"5ec2e7""#));
         assert!(!format!("{request:?}{request:#?}").contains("5ec2e7"));

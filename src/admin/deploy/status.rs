@@ -18,7 +18,11 @@ impl StatusSummary {
     }
 
     fn describe(&self) -> String {
-        describe_peers(self.others, self.isolated) + if self.keyed { "" } else { ", without a key" }
+        let mut text = describe_peers(self.others, self.isolated) + if self.keyed { "" } else { ", without a key" };
+        if !self.share.is_empty() {
+            text = format!("{text}, shared with {}", self.share.join(","));
+        }
+        text
     }
 }
 

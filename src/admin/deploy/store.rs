@@ -13,6 +13,7 @@ use super::ports::Ports;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::{Keyring, new_key_file};
 use crate::config::deployment;
+use crate::config::sharing::Colleagues;
 use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Port;
 use crate::os::entropy;
@@ -42,6 +43,8 @@ pub(crate) struct SavedNetwork {
     pub ports: Option<Ports>,
     /// The saved `--ssh-arg` values.
     pub ssh_args: Vec<String>,
+    /// The other accounts that may use the network, sorted.
+    pub colleagues: Vec<Colleagues>,
 }
 
 /// The format of `network.json`.
@@ -51,6 +54,8 @@ struct NetworkFile {
     #[serde(flatten)]
     ports: Ports,
     ssh_args: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    share: Vec<String>,
 }
 
 impl DataDir {
@@ -194,16 +199,23 @@ impl DataDir {
 
 impl SavedNetwork {
     fn from_json(text: &str) -> Option<Self> {
-        let NetworkFile { hosts, ports, ssh_args } = serde_json::from_str(text).ok()?;
+        let NetworkFile { hosts, ports, ssh_args, share } = serde_json::from_str(text).ok()?;
         let hosts = hosts.iter().map(|host| host.parse().ok()).collect::<Option<_>>()?;
-        Some(Self { hosts, ports: Some(ports), ssh_args })
+        let colleagues = share.iter().map(|entry| entry.parse().ok()).collect::<Option<_>>()?;
+        Some(Self { hosts, ports: Some(ports), ssh_args, colleagues })
     }
 
     /// `None` if the network has never been deployed.
     fn to_json(&self) -> Option<String> {
         let hosts = self.hosts.iter().map(ToString::to_string).collect();
-        let saved = NetworkFile { hosts, ports: self.ports?, ssh_args: self.ssh_args.clone() };
+        let saved =
+            NetworkFile { hosts, ports: self.ports?, ssh_args: self.ssh_args.clone(), share: self.shared_with() };
         Some(serde_json::to_string_pretty(&saved).ok()? + "\n")
+    }
+
+    /// The colleagues as text.
+    pub fn shared_with(&self) -> Vec<String> {
+        self.colleagues.iter().map(ToString::to_string).collect()
     }
 
     /// The client port, once it has been chosen.
@@ -224,7 +236,7 @@ fn remove_files_and_empty_dirs(files: &[PathBuf], dirs: &[PathBuf]) {
     dirs.iter().for_each(|dir| drop(fs::remove_dir(dir)));
 }
 
-fn write_failure(path: &Path, error: &io::Error) -> Failure {
+pub(super) fn write_failure(path: &Path, error: &io::Error) -> Failure {
     let message = format!("cannot write {} ({error})", path.display());
     Failure::new(Exit::Failed, message, "check the directory's permissions and free space")
 }
@@ -244,7 +256,8 @@ mod tests {
         let guard = data_dir.lock().unwrap();
         let hosts = ["node1", "ada@node2"].map(|host| host.parse().unwrap()).to_vec();
         let ports = Some(Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() });
-        let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()] };
+        let colleagues = ["bob", "@lab"].map(|entry| entry.parse().unwrap()).to_vec();
+        let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()], colleagues };
         data_dir.save_network(&network).unwrap();
         assert_eq!(data_dir.load_network().unwrap(), network);
         assert_eq!(network.resolve_saved_host(&"node2".parse().unwrap()).to_string(), "ada@node2");

@@ -18,14 +18,17 @@ use super::remote::{RemoteRequest, SshTransport};
 use super::store::{DataDir, SavedNetwork};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::fold::fold_host_names;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
 use crate::config::seeds::HostAddress;
+use crate::config::sharing::Colleagues;
 use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
+use crate::os::shell;
 
 /// Timeout for a session that may copy the executable: about a minute at 1 Mbit/s, plus the daemon's startup.
-const START_TIMEOUT: Duration = Duration::from_secs(180);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Convergence normally takes a second or two; this allows for packet loss and busy hosts.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -36,10 +39,11 @@ const SEEDS_MAX: usize = 32;
 /// The default remote data directory.
 const DEFAULT_DATA_DIR: &str = "$HOME/.local/share/peermon/net";
 
-/// `peermon net up`
+/// `peermon net up`. Without `colleagues`, the saved ones apply.
 pub(crate) fn up(
     hosts: &[SshHost],
     ports: RequestedPorts,
+    colleagues: Option<&[Colleagues]>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -47,14 +51,14 @@ pub(crate) fn up(
     if hosts.is_empty() && data_dir.load_network()?.hosts.is_empty() {
         return Err(no_hosts_error("no hosts specified, and there is no network yet"));
     }
-    bring_up_network(&data_dir, hosts, ports, ssh, console)
+    bring_up_network(&data_dir, hosts, ports, colleagues, ssh, console)
 }
 
 /// `peermon net add`
 pub(crate) fn add(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let data_dir = DataDir::for_current_user()?;
     load_existing_network(&data_dir)?;
-    bring_up_network(&data_dir, hosts, RequestedPorts::default(), ssh, console)
+    bring_up_network(&data_dir, hosts, RequestedPorts::default(), None, ssh, console)
 }
 
 pub(crate) fn no_hosts_error(message: &str) -> Failure {
@@ -87,6 +91,7 @@ struct DeploymentPlan<'a> {
     ports: Ports,
     /// The fingerprint of the key and the seed list.
     files_fingerprint: String,
+    share: Vec<String>,
     request: RemoteRequest,
 }
 
@@ -95,6 +100,7 @@ fn bring_up_network(
     data_dir: &DataDir,
     new_hosts: &[SshHost],
     requested: RequestedPorts,
+    colleagues: Option<&[Colleagues]>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -104,6 +110,9 @@ fn bring_up_network(
     let transport = ssh.transport(&network);
     if !ssh.ssh_args.is_empty() {
         network.ssh_args = args_to_strings(&ssh.ssh_args)?;
+    }
+    if let Some(colleagues) = colleagues {
+        network.colleagues = colleagues.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
     }
     let mut failed: Vec<(SshHost, HostError)> = Vec::new();
 
@@ -138,10 +147,17 @@ fn bring_up_network(
             executables: Executables::for_hosts(profiles.iter().copied())?,
             ports,
             request: RemoteRequest::new(
-                &AgentRequest::Start(DaemonSpec { ports, machines: seed_text, key, files: files_fingerprint.clone() }),
+                &AgentRequest::Start(DaemonSpec {
+                    ports,
+                    machines: seed_text,
+                    key,
+                    files: files_fingerprint.clone(),
+                    share: network.shared_with(),
+                }),
                 START_TIMEOUT,
             ),
             files_fingerprint,
+            share: network.shared_with(),
         };
         for (candidate, outcome) in start_all_daemons(&plan, candidates) {
             match outcome {
@@ -167,6 +183,7 @@ fn bring_up_network(
 
     let remote_dir =
         safe_dir_for_hint(members.iter().map(|(candidate, _)| candidate.profile.data_dir.as_str())).to_owned();
+    let sharing_instructions = describe_sharing(&members, console);
     let members: Vec<RunningHost> =
         members.into_iter().map(|(candidate, status)| (candidate.host, status.member)).collect();
     let earlier_failure_count = failed.len();
@@ -184,6 +201,7 @@ fn bring_up_network(
     let up_count = members.len() - (failed.len() - earlier_failure_count);
     if let Some(ports) = network.ports.filter(|_| up_count > 0) {
         print_network_instructions(ports, &remote_dir, up_count, console);
+        sharing_instructions.iter().for_each(|text| console.info(text));
     }
     let failed: Vec<(&SshHost, &HostError)> = failed.iter().map(|(host, error)| (host, error)).collect();
     let hint = if up_count == 0 {
@@ -301,7 +319,7 @@ impl DeploymentPlan<'_> {
     /// Whether the host already runs a responsive, up-to-date daemon with the desired configuration.
     fn is_up_to_date(&self, profile: &HostProfile) -> bool {
         let matches_plan = |daemon: &DeployedDaemon| {
-            daemon.saying.is_some()
+            daemon.saying.as_ref().is_some_and(|status| status.share == self.share)
                 && Some(&daemon.version) == profile.version.as_ref()
                 && daemon.build == profile.build_id
                 && daemon.ports == self.ports
@@ -320,6 +338,11 @@ impl DeploymentPlan<'_> {
             request
         };
         match self.transport.send(&candidate.host, &request)?.agent_reply {
+            // An older agent ignores the list.
+            Some(AgentReply::Up(status)) if status.share != self.share => Err(HostError::Failed {
+                kind: "share".to_owned(),
+                lines: vec!["the installed peermon is too old to share a network".to_owned()],
+            }),
             Some(AgentReply::Up(status)) => Ok(status),
             _ => Err(HostError::BadReply("the daemon is not responding")),
         }
@@ -396,6 +419,32 @@ fn safe_dir_for_hint<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -> &'
         |dir: &&str| dir.starts_with('/') && dir.len() <= EXCERPT_CHARS_MAX && dir.bytes().all(is_shell_safe_byte);
     let first_safe_dir = reported_dirs.next().filter(is_safe);
     first_safe_dir.filter(|dir| reported_dirs.all(|other| other == *dir)).unwrap_or(DEFAULT_DATA_DIR)
+}
+
+/// Warns of hosts on which sharing cannot work, and returns the instructions for colleagues if the network is shared.
+fn describe_sharing(members: &[(InspectedHost, StatusSummary)], console: &Console) -> Option<String> {
+    let (first, StatusSummary { share, .. }) = members.first().filter(|(_, status)| !status.share.is_empty())?;
+    let owner = first.profile.user.as_deref()?;
+    let hosts_where = |condition: &dyn Fn(&HostProfile, &StatusSummary) -> bool| {
+        let matching = members.iter().filter(|(member, status)| condition(&member.profile, status));
+        let names: Vec<String> = matching.map(|(member, _)| member.host.host()).collect();
+        (!names.is_empty()).then(|| fold_host_names(names.iter().map(String::as_str)))
+    };
+    for entry in share {
+        if let Some(hosts) = hosts_where(&|_, status| status.unknown_share.contains(entry)) {
+            let kind = if entry.starts_with('@') { "group" } else { "user" };
+            console.warn(format_args!("there is no {kind} {} on {hosts}", entry.trim_start_matches('@')));
+        }
+    }
+    if let Some(hosts) = hosts_where(&|profile, _| profile.user.as_deref() != Some(owner)) {
+        console
+            .warn(format_args!("colleagues who join {owner} cannot use {hosts}, where your account has another name"));
+    }
+    Some(format!(
+        "shared with {}; each of them runs this on one of the hosts, with their own copy of peermon:\n    peermon net join {}",
+        share.join(", "),
+        shell::quote(owner)
+    ))
 }
 
 /// Prints the shell commands that select the new network.

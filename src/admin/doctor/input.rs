@@ -40,6 +40,8 @@ pub(crate) struct DoctorInput {
     pub environment: Environment,
     /// The daemon that the user selected.
     pub selected_daemon: DaemonSelector,
+    /// The owner of the network that the user's settings select, if it is a shared one.
+    pub joined_owner: Option<String>,
     pub running: Result<RunningDaemon, ClientError>,
     /// The daemon's settings, or those that it would start with.
     pub settings: Result<DaemonSettings, DaemonSettingsError>,
@@ -129,6 +131,8 @@ impl DoctorInput {
         };
         let selected_daemon = DaemonSelector::resolve_if_configured(target, &environment, &client_files.client)?
             .unwrap_or_else(|| default_daemon(&environment, console));
+        let configured_daemon = client_files.client.socket.map(DaemonSelector::At);
+        let joined_owner = configured_daemon.and_then(|daemon| daemon.shared_network_owner().map(str::to_owned));
         let (running, client) = match query_daemon(&selected_daemon, &environment) {
             Ok((running, client)) => (Ok(running), Some(client)),
             Err(error) => (Err(error), None),
@@ -145,7 +149,7 @@ impl DoctorInput {
             }
         });
         let daemon_scope = match (checkup, &running) {
-            _ if deployment.is_some() => DaemonScope::User,
+            _ if deployment.is_some() || selected_daemon.shared_network_owner().is_some() => DaemonScope::User,
             (Some(checkup), _) if checkup.private => DaemonScope::User,
             (Some(_), _) => DaemonScope::System,
             (None, Ok(running)) => daemon_scope_of(&running.endpoint),
@@ -171,6 +175,7 @@ impl DoctorInput {
             Self {
                 environment,
                 selected_daemon,
+                joined_owner,
                 running,
                 settings,
                 daemon_scope,

@@ -14,6 +14,7 @@ mod libc;
 mod metrics;
 mod reachability;
 mod sensors;
+mod sharing;
 mod state_dir;
 mod timeout;
 
@@ -53,7 +54,7 @@ pub(crate) fn diagnose(
     let sshd = metrics::check_sshd(&input, &config_files);
     let client_port = daemon::check_client_port(&input);
     input.wait_for_probe(client);
-    let findings = DoctorCheck::ALL.into_iter().map(|check| match check {
+    let run_check = |check| match check {
         DoctorCheck::Daemon => daemon::check_daemon(&input),
         DoctorCheck::Files => files::check_files(&input, &config_files),
         DoctorCheck::Address => address::check_address(&input, &config_files),
@@ -67,7 +68,9 @@ pub(crate) fn diagnose(
         DoctorCheck::Sshd => sshd.clone(),
         DoctorCheck::Key => files::check_key(&input, &config_files),
         DoctorCheck::ClientPort => client_port.clone(),
-    });
-    let findings = findings.chain(libc::check_libc()).collect();
+    };
+    let findings =
+        DoctorCheck::ALL.map(|check| sharing::replace_check(&input, check).unwrap_or_else(|| run_check(check)));
+    let findings = findings.into_iter().chain(sharing::check_membership(&input)).chain(libc::check_libc()).collect();
     Ok(DoctorReport { host: input.running.ok().map(|running| running.status.name), findings })
 }

@@ -2,6 +2,7 @@
 
 use crate::client::Port;
 use crate::commands::help;
+use crate::config::sharing::Colleagues;
 use crate::config::values::{Interval, LogLevel, MaxDatagramSize, NetworkName};
 use crate::model::{HostName, Label};
 use clap::{ArgAction, Args};
@@ -51,6 +52,9 @@ pub struct DaemonArgs {
     /// Run a private network as the current user, configured in ~/.config/peermon
     #[arg(short = 'u', long)]
     pub user: bool,
+    /// Also serve these users and @groups; requires --user
+    #[arg(long, value_name = "USERS", value_delimiter = ',', requires = "user", hide_short_help = true)]
+    pub share: Vec<Colleagues>,
     /// Advertise this address to peers
     #[arg(long, value_name = "IP", conflicts_with = "interface")]
     pub advertise: Option<IpAddr>,

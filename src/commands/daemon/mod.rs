@@ -45,6 +45,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         source,
         settings,
         proc_root: args.proc_root.clone(),
+        colleagues: args.share.clone(),
         detached: detach::is_detached(),
         logs_to_journal: journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref()),
     };
@@ -133,6 +134,13 @@ fn start_failure(error: StartError) -> Failure {
                 .to_owned(),
         ),
         StartError::ClientSocket(socket_error) => socket_setup_exit_and_hint(socket_error),
+        StartError::UnnamedOwner(_) => {
+            (Exit::Failed, "check the account with 'id'; a musl build cannot look up users in LDAP or NIS".to_owned())
+        }
+        StartError::SharedSocket { path, .. } => (
+            Exit::Failed,
+            format!("find the process that holds this name: ss -xlpe | grep {}", shell::quote_path(path)),
+        ),
         StartError::Identity(IdentityError::Metadata(_)) => {
             (Exit::Usage, "give fewer or shorter labels, or a shorter --name".to_owned())
         }

@@ -33,6 +33,10 @@ pub(super) struct SshDrainClient {
 
 impl SshDrainClient {
     pub fn new(args: &ClientArgs, settings: &LoadedSettings, daemon: &DaemonSelector) -> Result<Self, Failure> {
+        if let Some(owner) = daemon.shared_network_owner() {
+            let message = format!("only {owner}, who owns this network, may drain or undrain its hosts");
+            return Err(Failure::new(Exit::Refused, message, format_args!("ask {owner}")));
+        }
         let deployed_port = deployment::client_port(&settings.environment);
         let is_selected = |port: Port| match daemon {
             DaemonSelector::OfPort(selected) => *selected == port,

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::commands::help;
+use crate::config::sharing::Colleagues;
 use crate::config::ssh_hosts::{self, SshHost};
 use crate::config::values::{Count, Port};
 use crate::model::parse::hostlist::HostList;
@@ -14,8 +15,14 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("peermon net up node1 node2 node3", "Start a network on three hosts"),
     ("peermon net up -f lab.txt -u ada", "Start the hosts listed in lab.txt, logging in as ada"),
     ("peermon net up --ssh-arg -p --ssh-arg 2222 node1", "Use ssh port 2222, now and in later commands"),
+    ("peermon net up --share bob,@lab", "Let user bob and group lab use the network"),
     ("peermon net status", "Show which hosts are up"),
     ("peermon net down", "Stop all daemons"),
+];
+
+const JOIN_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon net join ada", "Use the network that ada shares with you"),
+    ("peermon net join ada 'node[1-8]'", "Also copy your peermon to hosts that do not share your home directory"),
 ];
 
 /// `peermon net`
@@ -40,6 +47,11 @@ pub enum NetAction {
     Add(AddArgs),
     /// Print the end of a host's daemon log
     Logs(LogsArgs),
+    /// Use a network that another user shares with you
+    #[command(after_long_help = help::examples(JOIN_EXAMPLES))]
+    Join(JoinArgs),
+    /// Stop using another user's network
+    Leave,
     /// List the network's hosts, for shell completion
     #[command(hide = true)]
     Hosts,
@@ -63,6 +75,26 @@ pub struct UpArgs {
     /// Use PORT for local clients [default: derived from your user ID]
     #[arg(short = 'l', long, value_name = "PORT", allow_hyphen_values = true)]
     pub client_port: Option<Port>,
+    /// Let these users and @groups use the network, separated by commas [default: the saved list]
+    #[arg(long, value_name = "USERS", value_delimiter = ',')]
+    pub share: Vec<Colleagues>,
+    /// Stop sharing the network
+    #[arg(long, conflicts_with = "share")]
+    pub no_share: bool,
+    /// SSH options.
+    #[command(flatten)]
+    pub access: SshAccessArgs,
+}
+
+/// `peermon net join`
+#[derive(Clone, Debug, Args)]
+pub struct JoinArgs {
+    /// Trust the daemons of this user
+    #[arg(value_name = "OWNER", value_parser = ssh_hosts::parse_user)]
+    pub owner: String,
+    /// Copy this executable to your account on these hosts; accepts ranges such as node[1-8]
+    #[arg(value_name = "[USER@]HOST")]
+    pub hosts: Vec<HostList<SshHost>>,
     /// SSH options.
     #[command(flatten)]
     pub access: SshAccessArgs,

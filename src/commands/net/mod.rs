@@ -5,7 +5,7 @@ pub mod args;
 use crate::admin::deploy::fleet::SshOptions;
 use crate::admin::deploy::ports::RequestedPorts;
 use crate::admin::deploy::store::DataDir;
-use crate::admin::deploy::{agent, down, logs, status, up};
+use crate::admin::deploy::{agent, down, logs, sharing, status, up};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
@@ -19,12 +19,17 @@ pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure
     match action {
         NetAction::Up(args) => {
             let ports = RequestedPorts { gossip: args.port, client: args.client_port };
-            up::up(&requested_hosts(args)?, ports, &ssh(&args.access)?, console)
+            let colleagues = (args.no_share || !args.share.is_empty()).then_some(&args.share[..]);
+            up::up(&requested_hosts(args)?, ports, colleagues, &ssh(&args.access)?, console)
         }
         NetAction::Add(args) => up::add(&HostList::flatten(&args.hosts), &ssh(&args.access)?, console),
         NetAction::Status(args) => status::run(&ssh(&args.access)?, console),
         NetAction::Down(args) => down::run(&HostList::flatten(&args.hosts), args.purge, &ssh(&args.access)?, console),
         NetAction::Logs(args) => logs::run(&args.host, args.num.0, &ssh(&args.access)?, console),
+        NetAction::Join(args) => {
+            sharing::join(&args.owner, &HostList::flatten(&args.hosts), &ssh(&args.access)?, console)
+        }
+        NetAction::Leave => sharing::leave(console),
         NetAction::Hosts => {
             let hosts = DataDir::for_current_user()?.load_network()?.hosts;
             console.print(&hosts.iter().map(|host| format!("{}\n", host.host())).collect::<String>())?;

@@ -1,5 +1,6 @@
 //! The client thread: one nonblocking loop serves all connections, so a slow client delays only itself.
 
+pub(super) mod colleagues;
 pub(super) mod requests;
 pub(super) mod row_cache;
 pub(super) mod snapshot;
@@ -21,6 +22,7 @@ use crate::os::clock;
 use crate::os::net::socket_owner;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, encode_reply, request_len};
+use colleagues::ColleagueListener;
 use requests::{RequestHandler, SharedReply};
 
 /// Maximum connections, enough for a busy login host. At the limit, the one with the earliest deadline is closed.
@@ -57,6 +59,8 @@ pub(super) enum ClientListener<'a> {
     Unix(&'a UnixListener),
     /// Accessible only to users who may drain this host.
     Admin(&'a UnixListener),
+    /// Open to all users of a private daemon's host, of whom only the owner's colleagues are served.
+    Shared(&'a ColleagueListener),
     Tcp(&'a TcpListener),
     /// Sends the PeerMon 1.1 table on connect, without a request.
     Legacy(&'a TcpListener),
@@ -66,6 +70,7 @@ impl ClientListener<'_> {
     fn fd(&self) -> BorrowedFd<'_> {
         match self {
             Self::Unix(listener) | Self::Admin(listener) => listener.as_fd(),
+            Self::Shared(listener) => listener.as_fd(),
             Self::Tcp(listener) | Self::Legacy(listener) => listener.as_fd(),
         }
     }
@@ -76,6 +81,11 @@ impl ClientListener<'_> {
                 let (stream, _) = listener.accept()?;
                 stream.set_nonblocking(true)?;
                 Ok(Stream::Unix(stream))
+            }
+            Self::Shared(listener) => {
+                let (stream, is_served) = listener.accept()?;
+                stream.set_nonblocking(true)?;
+                Ok(if is_served { Stream::Unix(stream) } else { Stream::Outsider(stream) })
             }
             Self::Tcp(listener) | Self::Legacy(listener) => {
                 let (stream, _) = listener.accept()?;
@@ -89,6 +99,8 @@ impl ClientListener<'_> {
 #[derive(Debug)]
 enum Stream {
     Unix(std::os::unix::net::UnixStream),
+    /// A user of the shared socket whose requests are all refused.
+    Outsider(std::os::unix::net::UnixStream),
     Tcp(std::net::TcpStream),
 }
 
@@ -96,7 +108,7 @@ impl Stream {
     /// Identifies the client.
     fn client(&self) -> ClientProcess {
         match self {
-            Self::Unix(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
+            Self::Unix(stream) | Self::Outsider(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
                 Ok(peer) => ClientProcess { user: UserId(peer.uid()), process: u64::from(peer.pid().unsigned_abs()) },
                 Err(_) => ClientProcess { user: UserId::UNKNOWN, process: 0 },
             },
@@ -112,21 +124,21 @@ impl Stream {
 
     fn fd(&self) -> BorrowedFd<'_> {
         match self {
-            Self::Unix(stream) => stream.as_fd(),
+            Self::Unix(stream) | Self::Outsider(stream) => stream.as_fd(),
             Self::Tcp(stream) => stream.as_fd(),
         }
     }
 
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::Unix(stream) => stream.read(bytes),
+            Self::Unix(stream) | Self::Outsider(stream) => stream.read(bytes),
             Self::Tcp(stream) => stream.read(bytes),
         }
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Self::Unix(stream) => stream.write(bytes),
+            Self::Unix(stream) | Self::Outsider(stream) => stream.write(bytes),
             Self::Tcp(stream) => stream.write(bytes),
         }
     }
@@ -214,6 +226,7 @@ impl Connection {
             Ok(_) => {
                 let client = *self.client.get_or_insert_with(|| self.stream.client());
                 match &self.stream {
+                    Stream::Outsider(_) => Ok(handler.unauthorized_reply(client.user)),
                     Stream::Tcp(_) if !handler.is_authorized(client.user) => {
                         Ok(handler.unauthorized_reply(client.user))
                     }
@@ -377,7 +390,9 @@ fn accept_clients(
                     close_connection_nearest_timeout(connections);
                 }
                 match listener {
-                    ClientListener::Unix(_) | ClientListener::Tcp(_) => connections.push(Connection::new(now, stream)),
+                    ClientListener::Unix(_) | ClientListener::Shared(_) | ClientListener::Tcp(_) => {
+                        connections.push(Connection::new(now, stream))
+                    }
                     ClientListener::Admin(_) => {
                         connections.push(Connection { is_admin: true, ..Connection::new(now, stream) });
                     }

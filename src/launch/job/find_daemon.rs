@@ -10,6 +10,7 @@ use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port};
 use crate::config::Environment;
 use crate::config::paths::RuntimeDirs;
 use crate::model::{HostView, NodeId};
+use crate::os::net::shared_socket;
 use crate::os::process::privileges;
 
 /// Identifies a host's daemon.
@@ -27,6 +28,8 @@ pub(crate) enum FindDaemonError {
     NoResponse,
     #[error("the host's daemon belongs to another user")]
     OtherUser,
+    #[error("cannot use the shared network on this host: {0}")]
+    Shared(ClientError),
 }
 
 impl DaemonLocator {
@@ -46,8 +49,13 @@ impl DaemonLocator {
     /// Returns a connection to the daemon, and its view of its own host.
     pub fn find_and_connect(&self) -> Result<(Client, HostView), FindDaemonError> {
         let environment = Environment::of_process();
-        let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let connect = |daemon: DaemonSelector| Client::connect(&daemon, &environment);
+        if let Some(socket) = self.socket.as_deref().map(Path::new)
+            && shared_socket::owner(socket).is_some()
+        {
+            return self.use_shared_network(connect(DaemonSelector::At(DaemonLocation::Socket(socket.into()))));
+        }
+        let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let (by_port, error) = match connect(DaemonSelector::OfPort(port)) {
             Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindDaemonError::OtherUser),
             result => (result.ok(), FindDaemonError::NoResponse),
@@ -56,11 +64,23 @@ impl DaemonLocator {
             .flat_map(|path| connect(DaemonSelector::At(DaemonLocation::Socket(path))));
         let configured = iter::once_with(Client::find).flatten();
         let mut clients = by_port.into_iter().chain(configured).chain(other_clients.filter(Client::is_trusted));
-        let found = clients.find_map(|mut client| {
-            let table = client.hosts().ok().filter(|table| table.own == self.host())?;
-            Some((client, table.hosts.into_iter().find(|host| host.id == self.host())?))
-        });
-        found.ok_or(error)
+        clients.find_map(|client| self.identify(client).ok().flatten()).ok_or(error)
+    }
+
+    /// The socket's name pins the network's owner, so the user need not have joined on this host too.
+    fn use_shared_network(&self, client: Result<Client, ClientError>) -> Result<(Client, HostView), FindDaemonError> {
+        match client.and_then(|client| self.identify(client)) {
+            Ok(Some(found)) => Ok(found),
+            Err(error @ (ClientError::Refused(_) | ClientError::Untrusted(_))) => Err(FindDaemonError::Shared(error)),
+            Ok(None) | Err(_) => Err(FindDaemonError::NoResponse),
+        }
+    }
+
+    /// Returns `None` if `client` is connected to another daemon.
+    fn identify(&self, mut client: Client) -> Result<Option<(Client, HostView)>, ClientError> {
+        let table = client.hosts()?;
+        let local_host = table.hosts.into_iter().find(|host| host.id == table.own && host.id == self.host());
+        Ok(local_host.map(|local_host| (client, local_host)))
     }
 }
 

@@ -21,7 +21,7 @@ use super::lock::{self, Lock};
 use crate::os::process::privileges::{Account, current_uid};
 
 /// The listen backlog: enough for a thousand simultaneous clients, and below the kernel's usual limit.
-const LISTEN_BACKLOG: i32 = 1024;
+pub(crate) const LISTEN_BACKLOG: i32 = 1024;
 
 /// Who may connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

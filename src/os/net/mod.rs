@@ -9,6 +9,7 @@ pub mod peer;
 pub mod probe;
 pub mod resolver;
 mod routes;
+pub mod shared_socket;
 pub mod socket_owner;
 pub mod sockets;
 pub mod udp;

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use nix::sys::socket::{getsockopt, sockopt};
-use socket2::{Domain, SockAddr, Socket, Type};
+use socket2::{Domain, Socket, Type};
 
-use super::listeners;
+use super::{listeners, shared_socket};
 
 /// A connection.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ impl PeerConnection {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         // Connecting blocks if the listen queue is full, so it needs the timeout too.
         socket.set_write_timeout(Some(timeout))?;
-        socket.connect(&SockAddr::unix(path)?)?;
+        socket.connect(&shared_socket::address(path)?)?;
         Ok(Self(socket))
     }
 

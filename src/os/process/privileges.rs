@@ -51,6 +51,24 @@ pub fn is_owned_by_current_user(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|file| file.uid() == current_uid())
 }
 
+/// Whether the running executable belongs to user `uid`, other than root, who could therefore replace it.
+#[must_use]
+pub fn is_executable_owned_by(uid: u32) -> bool {
+    uid != 0 && fs::metadata("/proc/self/exe").is_ok_and(|executable| executable.uid() == uid)
+}
+
+/// The id of the user called `name`, if there is one.
+#[must_use]
+pub fn uid_of_user(name: &str) -> Option<u32> {
+    User::from_name(name).ok().flatten().map(|user| user.uid.as_raw())
+}
+
+/// The name of user `uid`, if there is one.
+#[must_use]
+pub fn name_of_user(uid: u32) -> Option<String> {
+    User::from_uid(Uid::from_raw(uid)).ok().flatten().map(|user| user.name)
+}
+
 /// User `peermon`, or `None` if it does not exist.
 #[must_use]
 pub fn daemon_account() -> Option<Account> {
@@ -64,7 +82,7 @@ const FACT_SCRIPTS_USER: &str = "peermon-facts";
 /// That user's id, if it exists.
 #[must_use]
 pub fn fact_scripts_uid() -> Option<u32> {
-    User::from_name(FACT_SCRIPTS_USER).ok().flatten().map(|user| user.uid.as_raw())
+    uid_of_user(FACT_SCRIPTS_USER)
 }
 
 /// Group `peermon`, whose members may read the host's key.

@@ -9,9 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::AgentError;
-use super::record::DaemonRecord;
+use super::record::{DaemonRecord, share_of_process};
 use crate::admin::deploy::ports::Ports;
-use crate::admin::deploy::protocol::DeployedDaemon;
+use crate::admin::deploy::protocol::{DeployedDaemon, StatusSummary};
 use crate::admin::deploy::store::DataDir;
 use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port};
 use crate::config::Environment;
@@ -117,6 +117,13 @@ impl HostDirs {
                 result => return result,
             }
         }
+    }
+
+    /// Like [`Self::query_status`], for `peermon net` to display.
+    pub fn summarise_status(&self, client_port: Port) -> Result<StatusSummary, ClientError> {
+        let status = self.query_status(client_port)?;
+        let share = share_of_process(status.pid);
+        Ok(StatusSummary::new(status, share))
     }
 
     /// Removes a stopped daemon's runtime files, unless another daemon now holds the lock.

@@ -58,7 +58,7 @@ fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentRe
     Ok(match request {
         AgentRequest::Look { client_port } => {
             AgentReply::Daemon(host_dirs.running_daemon(client_port).map(|DaemonRecord { daemon, process, .. }| {
-                let status = host_dirs.query_status(daemon.ports.client).ok().map(Into::into);
+                let status = host_dirs.summarise_status(daemon.ports.client).ok();
                 DeployedDaemon { saying: status, build: build_id_of_process(process.pid), ..daemon }
             }))
         }

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 
 use super::AgentError;
 use super::host_dirs::{HostDirs, write_if_changed};
-use super::record::{DaemonRecord, build_id_of_process};
+use super::record::{DaemonRecord, SHARE_OPTION, build_id_of_process, share_of_process};
 use crate::admin::deploy::VERSION;
 use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
 use crate::os::logind::LogoutPolicy;
@@ -24,7 +24,7 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
     write_if_changed(&host_dirs.data_dir.key_file(), &desired.key)?;
     fs::set_permissions(host_dirs.data_dir.key_file(), Permissions::from_mode(0o600))
         .map_err(|error| AgentError::new("write", error))?;
-    let port = desired.ports.client;
+    let (port, share) = (desired.ports.client, desired.share);
     let build = build_id_of_process(process::id());
     let desired =
         DeployedDaemon { version: VERSION.to_owned(), ports: desired.ports, files: desired.files, saying: None, build };
@@ -32,6 +32,7 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
         daemon.version == desired.version
             && daemon.ports == desired.ports
             && build_id_of_process(process.pid) == desired.build
+            && share_of_process(process.pid) == share
     };
     match host_dirs.running_daemon(Some(port)) {
         Some(record) if matches_desired(&record) => {
@@ -47,21 +48,22 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
                     host_dirs.remove_runtime_files(record.daemon.ports.client);
                 }
             }
-            if let Err(launch_error) = launch_daemon(host_dirs, &desired) {
+            if let Err(launch_error) = launch_daemon(host_dirs, &desired, &share) {
                 thread::sleep(WAIT_FOR_CONCURRENT_START);
                 host_dirs.running_daemon(Some(port)).filter(matches_desired).ok_or(launch_error)?;
             }
         }
     }
-    host_dirs.query_status(port).map(Into::into).map_err(|error| AgentError::new("daemon", error))
+    host_dirs.summarise_status(port).map_err(|error| AgentError::new("daemon", error))
 }
 
 /// Starts and records a daemon. One that cannot be queried or recorded is stopped, because it could not be managed
 /// later.
-fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentError> {
+fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon, share: &[String]) -> Result<(), AgentError> {
     let (port, client_port) = (desired.ports.gossip.to_string(), desired.ports.client.to_string());
     let output = command_surviving_logout(host_dirs)?
         .args(["daemon", "-u", "--detach", "-p", &port, "-l", &client_port])
+        .args(share.iter().map(|entry| format!("{SHARE_OPTION}{entry}")))
         .output()
         .map_err(|error| AgentError::new("daemon", error))?;
     if !output.status.success() {

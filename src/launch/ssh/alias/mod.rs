@@ -65,7 +65,9 @@ pub(super) fn check_options(choose: &ChooseArgs, client: &ClientArgs, console: &
     }
     let query = HostQuery::from_args(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     match &query.daemon {
-        DaemonSelector::At(DaemonLocation::Socket(path)) if client.socket.is_some() && path.is_relative() => {
+        DaemonSelector::At(DaemonLocation::Socket(path))
+            if client.socket.is_some() && path.is_relative() && query.daemon.shared_network_owner().is_none() =>
+        {
             let message = format!("--socket: '{}' is a relative path", path.display());
             Err(Failure::new(Exit::Usage, message, "use an absolute path"))
         }

@@ -1,0 +1,125 @@
+//! Accepts connections on the shared socket of a private daemon and decides which accounts are served.
+//!
+//! This has its own thread, so that a name service that hangs delays only the colleagues.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use crossbeam::channel::{self, Receiver};
+use nix::sys::socket::{getsockopt, sockopt};
+use nix::unistd::{Uid, User};
+use socket2::{Domain, Socket, Type};
+
+use super::{ACCEPT_BATCH_SIZE, ACCEPT_RETRY_DELAY};
+use crate::config::sharing::Colleagues;
+use crate::daemon::waker::{Waker, WakingSender};
+use crate::model::Timestamp;
+use crate::os::clock;
+use crate::os::fs::runtime::LISTEN_BACKLOG;
+use crate::os::net::shared_socket;
+use crate::os::process::privileges;
+
+/// A change of a group's members takes effect after this long.
+const DECISION_LIFETIME: Duration = Duration::from_secs(10);
+
+/// Bounds the memory for decisions. An account with subordinate ids can connect as thousands of users.
+const DECISIONS_MAX: usize = 1_024;
+
+/// The client thread's end of the shared socket.
+#[derive(Debug)]
+pub(in crate::daemon) struct ColleagueListener {
+    connections: Receiver<(UnixStream, bool)>,
+    waker: Arc<Waker>,
+}
+
+impl ColleagueListener {
+    /// Binds the shared socket `path` and starts the thread, which ends with the process.
+    pub fn start(path: &Path, colleagues: Vec<Colleagues>) -> io::Result<Self> {
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.bind(&shared_socket::address(path)?)?;
+        socket.listen(LISTEN_BACKLOG)?;
+        let ((sender, connections), waker) = (channel::bounded(ACCEPT_BATCH_SIZE), Arc::new(Waker::new()?));
+        let sender = WakingSender { sender, waker: Arc::clone(&waker) };
+        let access = AccessList { colleagues, decisions: BTreeMap::new() };
+        thread::Builder::new()
+            .name("colleagues".to_owned())
+            .spawn(move || accept_loop(&socket.into(), access, &sender))?;
+        Ok(Self { connections, waker })
+    }
+
+    /// Returns a new connection and whether its user is served, or fails with `WouldBlock`.
+    pub(super) fn accept(&self) -> io::Result<(UnixStream, bool)> {
+        self.waker.clear();
+        let connection = self.connections.try_recv().map_err(|_| io::ErrorKind::WouldBlock)?;
+        if !self.connections.is_empty() {
+            self.waker.wake();
+        }
+        Ok(connection)
+    }
+}
+
+impl AsFd for ColleagueListener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.waker.as_fd()
+    }
+}
+
+fn accept_loop(listener: &UnixListener, mut access: AccessList, sender: &WakingSender<(UnixStream, bool)>) {
+    for stream in listener.incoming() {
+        let Ok(stream) = stream else {
+            thread::sleep(ACCEPT_RETRY_DELAY);
+            continue;
+        };
+        let is_served = getsockopt(&stream, sockopt::PeerCredentials).is_ok_and(|peer| access.allows(peer.uid()));
+        if sender.send((stream, is_served)).is_err() {
+            return;
+        }
+    }
+}
+
+struct AccessList {
+    colleagues: Vec<Colleagues>,
+    /// When each user was last looked up, and the result.
+    decisions: BTreeMap<u32, (Timestamp, bool)>,
+}
+
+impl AccessList {
+    fn allows(&mut self, uid: u32) -> bool {
+        if [0, privileges::current_uid()].contains(&uid) {
+            return true;
+        }
+        let previous = self.decisions.get(&uid).copied();
+        if let Some((decided_at, is_allowed)) = previous
+            && clock::now().since(decided_at) < DECISION_LIFETIME
+        {
+            return is_allowed;
+        }
+        // An outage of the name service must not lock out the holders of running jobs.
+        let is_allowed = self.look_up(uid).unwrap_or(previous.is_some_and(|(_, was_allowed)| was_allowed));
+        if self.decisions.len() >= DECISIONS_MAX {
+            self.decisions.clear();
+        }
+        self.decisions.insert(uid, (clock::now(), is_allowed));
+        is_allowed
+    }
+
+    /// Fails if no entry includes the user and some entry could not be looked up.
+    fn look_up(&self, uid: u32) -> nix::Result<bool> {
+        let Some(user) = User::from_uid(Uid::from_raw(uid))? else { return Ok(false) };
+        let mut result = Ok(false);
+        for colleagues in &self.colleagues {
+            match colleagues.include(&user) {
+                Ok(true) => return Ok(true),
+                Ok(false) => {}
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+}

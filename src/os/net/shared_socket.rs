@@ -1,0 +1,32 @@
+//! The socket through which a private daemon serves other accounts.
+//!
+//! It is an abstract Unix socket, written `@peermon/net/OWNER`, so it depends on no directory that the owner's logout or a
+//! tmp cleaner could remove or that a private home would hide. It has the same name on every host, whatever the owner's
+//! user id is there. Any account can bind or connect to such a name, so each side must check the other's credentials.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use socket2::SockAddr;
+
+const PATH_PREFIX: &str = "@peermon/net/";
+
+/// The socket of the network that `owner` shares.
+#[must_use]
+pub fn path(owner: &str) -> PathBuf {
+    format!("{PATH_PREFIX}{owner}").into()
+}
+
+/// The account that must be listening, if `path` names a shared socket.
+#[must_use]
+pub fn owner(path: &Path) -> Option<&str> {
+    path.to_str()?.strip_prefix(PATH_PREFIX)
+}
+
+/// The address of `path`, which is a shared socket or an ordinary file.
+pub fn address(path: &Path) -> io::Result<SockAddr> {
+    match owner(path).and(path.to_str()) {
+        Some(name) => SockAddr::unix(name.replacen('@', "\0", 1)),
+        None => SockAddr::unix(path),
+    }
+}
