@@ -27,8 +27,8 @@ use std::time::Duration;
 use crate::config::Environment;
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::model::{
-    Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, NodeId, OptionalFacts, Timestamp,
-    is_advertisable,
+    Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, NodeId, OptionalFacts, PlacementCandidate,
+    Timestamp, is_advertisable,
 };
 use crate::os::clock;
 use crate::os::net::peer::PeerConnection;
@@ -139,6 +139,14 @@ impl Client {
     pub fn place(&mut self, placements: &[Placement]) -> Result<(), ClientError> {
         match self.exchange(&Request::Place(placements.to_vec()))? {
             Reply::Placed => Ok(()),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    /// Reports one job on the candidate that is best after other clients' latest placements, and returns that host.
+    pub(crate) fn place_on_best(&mut self, candidates: Vec<PlacementCandidate>) -> Result<NodeId, ClientError> {
+        match self.exchange(&Request::PlaceOnBest(candidates))? {
+            Reply::PlacedOn(host) => Ok(host),
             other => Err(self.unexpected_reply(other)),
         }
     }
@@ -260,6 +268,7 @@ impl Client {
             Reply::Hosts(_)
             | Reply::Status(_)
             | Reply::Placed
+            | Reply::PlacedOn(_)
             | Reply::Checkup(_)
             | Reply::Ack
             | Reply::Claimed(_)

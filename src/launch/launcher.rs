@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::burst;
 use super::exclusions::{ExcludedHosts, Exclusion};
 use super::reserve::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use super::ssh::candidates::{
@@ -57,6 +58,8 @@ pub(crate) struct Launcher<'a> {
     pub max_candidates: Option<Count>,
     pub should_probe: bool,
     pub adds_pending_load: bool,
+    /// Whether the next attempt lets the daemon choose among the best hosts. See [`burst`].
+    pub spreads_bursts: bool,
     pub verbose: bool,
     exclusions: ExcludedHosts,
     console: &'a Console,
@@ -71,6 +74,7 @@ impl<'a> Launcher<'a> {
             selection: HostSelection::Best,
             max_candidates: None,
             adds_pending_load: true,
+            spreads_bursts: false,
             verbose: false,
             exclusions: ExcludedHosts::default(),
             console,
@@ -89,17 +93,19 @@ impl<'a> Launcher<'a> {
         reserver: &mut ReservationRequester,
         mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
-        let query = self.query.clone();
+        let (query, mut placed_on) = (self.query.clone(), None);
         let (connections, mut reply) =
             reserver.retry_until_hosts_acquired(&query, self.console, |reserver, round| {
                 self.adjust_ranking(&mut round.ranking, reserver.is_first_round());
                 narrow(&mut round.ranking)?;
+                let place = || burst::place_on_best_host(&query, &mut round.ranking);
+                placed_on = std::mem::take(&mut self.spreads_bursts).then(place).flatten();
                 match reserver.host_count() {
                     1 => self.connect_to_one_host(reserver, round).map(|connection| vec![connection]),
                     count => self.connect_to_many_hosts(count, reserver, round),
                 }
             })?;
-        if self.adds_pending_load {
+        if self.adds_pending_load && placed_on != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
         Ok(connections)

@@ -3,6 +3,7 @@
 //! [`reserve`] obtains hosts and GPUs, [`launcher`] finds an [`ssh`] route to them, and [`job`] runs a command there.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
+mod burst;
 mod exclusions;
 pub mod gpu_env;
 pub mod job;

@@ -23,6 +23,7 @@ mod networks;
 mod node;
 #[doc(hidden)]
 pub mod parse;
+mod placement;
 mod record;
 #[doc(hidden)]
 pub mod reservation;
@@ -47,6 +48,7 @@ pub use message::{Destination, Inquiry, KnownVersion, Member, Message, Sender, U
 pub use metadata::{Endpoint, HostMetadata, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, OriginProof};
 pub use networks::{INTERFACES, NetworkList, NetworkListError};
 pub use node::{HOST_NAME_MAX, HostName, HostNameError, NodeId, PublicKey, SessionId, Version};
+pub use placement::{PLACEMENT_CANDIDATES_MAX, PlacementCandidate};
 pub use record::{
     Body, ChainLink, Departure, HashLink, LocalSample, OptionalFacts, Record, RecordKind, Report, Signature, Suspicion,
     UnknownRecord,

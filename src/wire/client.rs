@@ -6,7 +6,7 @@
 use crate::facts::{AUTHOR_LEN_MAX, REASON_CHARS_MAX};
 use crate::model::{
     BlockedOperation, Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, HostView, NodeId,
-    OptionalFacts,
+    OptionalFacts, PLACEMENT_CANDIDATES_MAX, PlacementCandidate,
 };
 
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,8 @@ pub enum Request {
     Status,
     /// Reports placements per host, which count as `pending`. At most [`PLACEMENTS_MAX`], each host once.
     Place(Vec<Placement>),
+    /// Places one job on whichever of these hosts, best first, is best after the placements made since they were ranked.
+    PlaceOnBest(Vec<PlacementCandidate>),
     /// The daemon's configuration and connectivity, for `peermon doctor`. Starts a test at most every two seconds and
     /// returns the results so far.
     Checkup,
@@ -107,6 +109,8 @@ pub enum Reply {
     Status(Box<DaemonStatus>),
     /// To [`Request::Place`].
     Placed,
+    /// To [`Request::PlaceOnBest`].
+    PlacedOn(NodeId),
     /// To [`Request::Checkup`].
     Checkup(Box<Checkup>),
     /// To [`Request::SubmitFacts`].
@@ -179,6 +183,7 @@ mod request {
     pub const GPU_PROCESSES: u64 = 21;
     pub const SUBSCRIBE_TURNS: u64 = 22;
     // `queue` defines 23 to 28.
+    pub const PLACE_ON_BEST: u64 = 36;
 }
 
 /// The wire codes of the reply types. In every version, a refusal has the same code, followed by its text.
@@ -194,6 +199,7 @@ mod reply {
     pub const HOLD_RESERVATION_ANSWER: u64 = 16;
     pub const GPU_PROCESSES: u64 = 17;
     // `queue` defines 22 to 26.
+    pub const PLACED_ON: u64 = 36;
 }
 
 /// The body length in a request's header.
@@ -257,6 +263,7 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
                 }
             })
         }
+        Request::PlaceOnBest(candidates) => frame(1, request::PLACE_ON_BEST, |out| write_candidates(out, candidates)),
         Request::Place(placements) => frame(1, request::RECORD_PLACEMENTS, |out| {
             let placements = &placements[..placements.len().min(PLACEMENTS_MAX)];
             out.array_header(placements.len());
@@ -294,6 +301,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::HISTORY_SNAPSHOT => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Then(reader.uint()?)))),
         request::EVENTS => fields.read(0, |_| Ok(Request::History(HistoryQuery::Events))),
         request::DRAIN => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
+        request::PLACE_ON_BEST => fields.read(1, read_candidates).map(Request::PlaceOnBest),
         request::RECORD_PLACEMENTS => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
         request::SUBSCRIBE_TURNS => {
             fields.read(1, |reader| Ok(Request::Subscribe(SubscriptionTopic::Queue(ProcessToken(reader.uint()?)))))
@@ -311,6 +319,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
             frame(table::TABLE_FIELD_COUNT, reply::HOSTS, |out| table::write(out, hosts, table::write_row))
         }
         Reply::Status(status) => frame(1, reply::STATUS, |out| out.serde_value(status)),
+        Reply::PlacedOn(host) => frame(1, reply::PLACED_ON, |out| out.id(*host)),
         Reply::Placed => frame(0, reply::PLACEMENTS_RECORDED, |_| {}),
         Reply::Held(answer) => {
             frame(hold::ANSWER_FIELD_COUNT, reply::HOLD_RESERVATION_ANSWER, |out| hold::write_answer(out, *answer))
@@ -354,6 +363,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
             .map(Reply::Checkup),
         reply::HOSTS => fields.read(table::TABLE_FIELD_COUNT, |reader| Ok(Reply::Hosts(table::read(reader)?))),
         reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.serde_value()?))),
+        reply::PLACED_ON => fields.read(1, |reader| Ok(Reply::PlacedOn(reader.id()?))),
         reply::PLACEMENTS_RECORDED => fields.read(0, |_| Ok(Reply::Placed)),
         reply::HOLD_RESERVATION_ANSWER => fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held),
         reply::GPU_PROCESSES => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
@@ -431,6 +441,29 @@ fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, CborError>
     let placements = reader.bounded_list(PLACEMENTS_MAX, |reader| reader.extensible_array(2, read))?;
     check_unique(placements.iter().map(|placement| placement.id))?;
     Ok(placements)
+}
+
+fn write_candidates(out: &mut Writer, candidates: &[PlacementCandidate]) {
+    out.array_header(candidates.len());
+    for PlacementCandidate { id, cost_thousandths, pending_hundredths, cores } in candidates {
+        out.array_header(4);
+        out.id(*id);
+        out.uint(*cost_thousandths);
+        out.uint(*pending_hundredths);
+        out.uint(*cores);
+    }
+}
+
+fn read_candidates(reader: &mut Reader<'_>) -> Result<Vec<PlacementCandidate>, CborError> {
+    let read = |reader: &mut Reader<'_>| {
+        Ok(PlacementCandidate {
+            id: reader.id()?,
+            cost_thousandths: reader.uint()?,
+            pending_hundredths: reader.uint()?,
+            cores: reader.uint()?,
+        })
+    };
+    reader.bounded_list(PLACEMENT_CANDIDATES_MAX, |reader| reader.extensible_array(4, read))
 }
 
 #[cfg(test)]

@@ -43,7 +43,10 @@ pub(crate) enum JobLaunchMode {
 /// [`prepare_job`] for `run`.
 pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(JobPlan, Launcher<'a>), Failure> {
     let launch_mode = args.num.map_or(JobLaunchMode::Single, |Count(count)| JobLaunchMode::Ranks(count as usize));
-    let (mut plan, launcher) = prepare_job(&args.job, args.lost_after, launch_mode, console)?;
+    let (mut plan, mut launcher) = prepare_job(&args.job, args.lost_after, launch_mode, console)?;
+    // Reservations spread the jobs that ask for GPUs or CPUs.
+    let Resources { gpus, cpus, .. } = plan.request.resources;
+    launcher.spreads_bursts = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
     plan.spec.nice = args.nice;
     plan.request.time_limit_seconds = args.time;
     // A host's max_job_time decides whether it can serve the job.

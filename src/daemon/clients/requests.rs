@@ -20,11 +20,11 @@ use crate::daemon::waker::WakingSender;
 use crate::facts::{self, FactSource, fact_kind_if_source_allowed};
 use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{
-    Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding, Reachability,
-    RejectCount, Row, SeedFinding, SeedState, Timestamp,
+    Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding,
+    PlacementCandidate, Reachability, RejectCount, Row, SeedFinding, SeedState, Timestamp,
 };
 use crate::os::clock;
-use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
+use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId, choose_candidate};
 use crate::wire::client::{
     DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HostTable, Placement, Reply, Request, decode_request,
     encode_reply, encode_table,
@@ -145,6 +145,7 @@ impl RequestHandler {
             Request::Hosts => return Ok(self.table(now, client.user)),
             Request::Status => Reply::Status(Box::new(self.status(now))),
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
+            Request::PlaceOnBest(candidates) => self.place_on_best(now, client, &candidates),
             Request::SubmitFacts(facts) => self.accept_facts(client.user, facts),
             Request::SubmitGpuProcesses(processes) => self.accept_gpu_processes(client.user, processes),
             Request::GpuProcesses => Reply::GpuProcesses(
@@ -260,6 +261,23 @@ impl RequestHandler {
                 Reply::Placed
             }
             Err(error) => Reply::Refused(error.to_string()),
+        }
+    }
+
+    fn place_on_best(&mut self, now: Timestamp, client: ClientProcess, candidates: &[PlacementCandidate]) -> Reply {
+        let snapshot = self.snapshots.current();
+        self.rows.update(&snapshot.rows);
+        let remote_jobs_by_host = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
+        let pending = |candidate: &PlacementCandidate| {
+            let remote_jobs = remote_jobs_by_host.get(&candidate.id).copied().unwrap_or(0.0);
+            self.pending.pending_load_hundredths(now, client.user, candidate.id, Some(candidate.cores), remote_jobs)
+        };
+        let Some(id) = choose_candidate(candidates, pending) else { return Reply::Refused("no candidates".to_owned()) };
+        // This has a rate limit of its own, so that the client can still report that it had to use another host.
+        let client = ClientProcess { process: !client.process, ..client };
+        match self.record_job_placements(now, client, &[Placement { id, count: 1 }]) {
+            Reply::Placed => Reply::PlacedOn(id),
+            refusal => refusal,
         }
     }
 

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::{NodeId, Timestamp};
+use crate::model::{NodeId, PlacementCandidate, Timestamp};
 
 /// The decay of a job per hundredth of a second: e^(-0.01 s / 60 s), using the time constant of the kernel's 1-minute
 /// load average. Integer powers avoid linking libm, which would add a sixteenth to the daemon's resident memory.
@@ -255,6 +255,22 @@ impl PendingJobs {
     }
 }
 
+/// Chooses among hosts that a client ranked, best first, when `pending_hundredths` may have been lower. The client's own
+/// choice, which includes its tie-breaking, stands unless other jobs have been placed there since.
+pub fn choose_candidate(
+    candidates: &[PlacementCandidate],
+    pending_hundredths: impl Fn(&PlacementCandidate) -> u32,
+) -> Option<NodeId> {
+    let added_hundredths =
+        |candidate: &PlacementCandidate| pending_hundredths(candidate).saturating_sub(candidate.pending_hundredths);
+    let cost = |candidate: &&PlacementCandidate| {
+        let added_cost = u64::from(added_hundredths(candidate)) * 10 / u64::from(candidate.cores.max(1));
+        u64::from(candidate.cost_thousandths) + added_cost
+    };
+    let unchanged_choice = candidates.first().filter(|first| added_hundredths(first) == 0);
+    unchanged_choice.or_else(|| candidates.iter().min_by_key(cost)).map(|candidate| candidate.id)
+}
+
 fn job_cap_for_other_users(cores: Option<u32>) -> f64 {
     OTHER_USERS_JOBS_PER_CORE_MAX * f64::from(cores.unwrap_or(1))
 }
@@ -357,6 +373,36 @@ mod tests {
                 total_pending(&pending, at_second(second))
             );
         }
+    }
+
+    /// Places `jobs` that all ranked the same idle hosts, and returns the number on each host.
+    fn place_burst(cores: [u32; 3], jobs: u64) -> [u32; 3] {
+        let candidates = [0, 1, 2].map(|index: u16| {
+            let cores = cores[usize::from(index)];
+            PlacementCandidate { id: host(index), cost_thousandths: 1000 / cores, pending_hundredths: 0, cores }
+        });
+        let load = |pending: &PendingJobs, candidate: &PlacementCandidate| {
+            pending.pending_load_hundredths(START, ADA, candidate.id, Some(candidate.cores), 0.0)
+        };
+        let mut pending = PendingJobs::default();
+        for process in 0..jobs {
+            let id = choose_candidate(&candidates, |candidate| load(&pending, candidate)).unwrap();
+            let placed = PlacedJobs { id, count: 1, cores: Some(8) };
+            pending.record_placements(START, ClientProcess { process, ..CLIENT }, [placed]).unwrap();
+        }
+        candidates.map(|candidate| load(&pending, &candidate) / 100)
+    }
+
+    #[test]
+    fn simultaneous_jobs_spread_in_proportion_to_cores() {
+        assert_eq!(place_burst([8, 4, 2], 14), [8, 4, 2]);
+        assert_eq!(place_burst([8, 4, 2], 24), [14, 7, 3]);
+        assert_eq!(place_burst([4, 4, 4], 12), [4, 4, 4]);
+    }
+
+    #[test]
+    fn single_job_keeps_the_host_that_it_chose() {
+        assert_eq!(place_burst([4, 8, 2], 1), [1, 0, 0]);
     }
 
     #[test]

@@ -60,7 +60,13 @@ pub fn reply(bytes: &[u8]) -> bool {
         }
         Reply::Status(daemon_status) => check_status(daemon_status),
         Reply::Refused(reason) => check_one_line(reason),
-        Reply::Placed | Reply::Ack | Reply::Claimed(_) | Reply::Held(_) | Reply::GpuProcesses(_) | Reply::Queue(_) => {}
+        Reply::Placed
+        | Reply::PlacedOn(_)
+        | Reply::Ack
+        | Reply::Claimed(_)
+        | Reply::Held(_)
+        | Reply::GpuProcesses(_)
+        | Reply::Queue(_) => {}
         Reply::History(history) => history.events.iter().for_each(|event| check_one_line(&event.reason)),
         Reply::Checkup(checkup) => check_checkup(checkup),
     }

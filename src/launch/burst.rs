@@ -1,0 +1,32 @@
+//! Spreads jobs that are started at the same moment.
+//!
+//! Simultaneous commands all rank the same table, which shows none of their placements yet. Each therefore lets the
+//! daemon, which handles one request at a time, make the final choice among its best hosts.
+
+use crate::cli::host_query::HostQuery;
+use crate::client::Client;
+use crate::model::{NodeId, PLACEMENT_CANDIDATES_MAX, PlacementCandidate};
+use crate::scheduler::placement::{Policy, RankedHost, Ranking};
+
+/// Records a job on the host that is best now, and moves that host to the front. Returns `None` if no job was recorded,
+/// because the policy ignores pending jobs or the daemon is too old. The ranking is then still valid.
+pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -> Option<NodeId> {
+    if ranking.eligible.len() < 2 || !matches!(query.policy(), Policy::Balanced { .. } | Policy::Cpu { .. }) {
+        return None;
+    }
+    let candidates = ranking.eligible.iter().take(PLACEMENT_CANDIDATES_MAX).map(to_candidate).collect();
+    // A separate connection, because an older daemon hangs up after a request that it does not know.
+    let chosen = Client::connect(&query.daemon, &query.settings.environment).ok()?.place_on_best(candidates).ok()?;
+    let index = ranking.eligible.iter().position(|ranked| ranked.host.id == chosen)?;
+    ranking.eligible[..=index].rotate_right(1);
+    Some(chosen)
+}
+
+fn to_candidate(ranked: &RankedHost<'_>) -> PlacementCandidate {
+    PlacementCandidate {
+        id: ranked.host.id,
+        cost_thousandths: (ranked.cost.total() * 1000.0).round() as u32,
+        pending_hundredths: ranked.host.pending_hundredths,
+        cores: ranked.cores,
+    }
+}
