@@ -1,5 +1,6 @@
 //! `peermon run`, `peermon workers` and GPU reservations, through real sshds.
 
+mod amounts;
 mod context;
 mod endings;
 pub mod lab;
@@ -8,4 +9,5 @@ mod ranks;
 mod reservations;
 mod run;
 mod ssh_setup;
+mod time_limits;
 mod workers;

@@ -1,0 +1,126 @@
+//! `--time`, the hosts' `max_job_time`, and ending a job through its holder.
+
+/// Defines `limit_job_time TIME`, which applies to the daemons that start later.
+const HELPERS: &str = r#"
+limit_job_time() {
+    mkdir -p ~/.config/peermon
+    printf '[host]\nmax_job_time = "%s"\n' "$1" >~/.config/peermon/peermon.toml
+}
+# Starts a process that has left the job's session and environment, and ignores TERM.
+ESCAPE="setsid env -i sh -c 'trap \"\" TERM; echo \$\$ >/tmp/escaped; exec sleep 300' >/dev/null 2>&1 &"
+"#;
+
+#[track_caller]
+fn run(script: &str) {
+    super::lab::run(&format!("{HELPERS}\n{script}"));
+}
+
+#[test]
+fn time_limit_ends_job_and_frees_its_gpu() {
+    run(r#"
+start_lab 1
+exits 124 'reached its time limit' peermon run --gpu 1 --time 2s --grace 1s -- sh -c "$ESCAPE exec sleep 300"
+ended "$(</tmp/escaped)"
+available
+exits 3 '' peermon run --time 1h -- sh -c 'exit 3'
+"#);
+}
+
+#[test]
+fn time_limit_ends_all_ranks() {
+    run(r#"
+start_lab 0 0
+exits 124 'reached its time limit' peermon run -n 2 --time 3s -- sh -c 'echo $$ >>pids; exec sleep 300'
+same "$(wc -l <pids)" 2
+for pid in $(<pids); do ended "$pid"; done
+"#);
+}
+
+#[test]
+fn time_in_the_queue_does_not_count() {
+    run(r#"
+start_lab 1
+peermon run --gpu 1 -- sh -c 'touch first; sleep 5' &
+eventually test -e first
+peermon run --gpu 1 --time 3s -- sleep 1
+"#);
+}
+
+#[test]
+fn time_limit_survives_a_killed_holder() {
+    run(r#"
+start_lab 0
+exits 124 'reached its time limit' peermon run --time 3s -- sh -c 'kill -9 "$(pgrep -x peermon-hold)" && exec sleep 300'
+"#);
+}
+
+#[test]
+fn job_without_time_gets_the_hosts_limit() {
+    run(r#"
+limit_job_time 3s
+start_lab 1
+exits 124 "ended after 3 s (this host's max_job_time)" peermon run -- sleep 300
+exits 125 'max_job_time' timeout 30 peermon run --time 1h -- true
+peermon run --time 2s -- true 2>errors
+same "$(<errors)" ''
+child=$(peermon run -- sh -c 'nohup sleep 300 >log 2>&1 & echo $!')
+eventually ended "$child"
+"#);
+}
+
+#[test]
+fn gpu_login_ends_at_the_hosts_limit() {
+    run(r#"
+limit_job_time 3s
+start_lab 1
+# The input stays open, so the shell does not exit by itself.
+smarterSSH --gpu 1 -tt < <(echo "$ESCAPE"; sleep 300) &>session || true
+grep -q 'max_job_time' session
+grep -q 'time limit of 3 s has been reached' session
+eventually ended "$(</tmp/escaped)"
+available
+"#);
+}
+
+#[test]
+fn lapsed_gpu_login_keeps_the_hosts_limit() {
+    run(r#"
+limit_job_time 12s
+printf '[ssh]\ngpu_idle_timeout = "1s"\n' >>~/.config/peermon/peermon.toml
+start_lab 1
+smarterSSH --gpu 1 -tt < <(sleep 300) &>session &
+eventually grep -q 'has lapsed' session
+available
+wait $! || true
+grep -q 'time limit of 12 s has been reached' session
+"#);
+}
+
+#[test]
+fn worker_is_replaced_at_the_hosts_limit() {
+    run(r#"
+limit_job_time 2s
+start_lab 0
+peermon workers -n 1 --json --retire 'echo $PEERMON_REASON >>retired' -- sleep 300 >events &
+has_two_workers() { [ "$(grep -c '"joined"' events)" -ge 2 ]; }
+eventually has_two_workers
+grep -q '"left".*"reason":"time_limit"' events
+same "$(head -n 1 retired)" time_limit
+kill $!
+wait $!
+"#);
+}
+
+#[test]
+fn term_to_holder_ends_a_gpu_login() {
+    run(r#"
+start_lab 1
+smarterSSH --gpu 1 -tt < <(echo "$ESCAPE"; sleep 300) &>session &
+eventually test -s /tmp/escaped
+kill "$(pgrep -x peermon-hold)"
+wait $! || true
+grep -q 'the job was cancelled' session
+eventually ended "$(</tmp/escaped)"
+available
+"#);
+}
