@@ -1,8 +1,9 @@
 //! Detects whether logind will kill processes at logout.
 
-use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
+use std::{env, fs};
 
 use super::process::{privileges, processes, tool};
 
@@ -37,6 +38,28 @@ impl LogoutPolicy {
             Self::Killed
         }
     }
+}
+
+/// A command that runs `program` beyond the end of this login, or `None` if logind would kill it.
+#[must_use]
+pub fn command_surviving_logout(program: &Path) -> Option<Command> {
+    match LogoutPolicy::detect() {
+        LogoutPolicy::Survives => Some(Command::new(program)),
+        LogoutPolicy::SurvivesUnderManager => {
+            let mut command = Command::new("systemd-run");
+            run_in_user_scope(&mut command, program);
+            Some(command)
+        }
+        LogoutPolicy::Killed => None,
+    }
+}
+
+/// Makes `systemd_run` execute `program` under the user's service manager.
+pub fn run_in_user_scope(systemd_run: &mut Command, program: &Path) {
+    if env::var_os("XDG_RUNTIME_DIR").is_none_or(|dir| dir.is_empty()) {
+        systemd_run.env("XDG_RUNTIME_DIR", format!("/run/user/{}", privileges::current_uid()));
+    }
+    systemd_run.args(["--user", "--scope", "--quiet", "--collect", "--"]).arg(program);
 }
 
 fn is_in_login_session(cgroup: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Arguments of `peermon hold`.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
@@ -28,6 +29,18 @@ pub enum HoldStep {
     },
     /// Run the job described on standard input
     Supervise,
+    /// Start a supervisor that may outlive the login
+    SuperviseDetached,
+    /// Start the waiting detached jobs of this host
+    Runner {
+        /// The directory of the job records
+        store: PathBuf,
+    },
+    /// Launch the detached job described on standard input
+    Launch {
+        /// The job's id, for the process list
+        id: String,
+    },
     /// Execute a command in a new session on the terminal of standard input
     Terminal {
         /// The program

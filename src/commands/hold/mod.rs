@@ -8,7 +8,9 @@ use std::io::ErrorKind;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
-use crate::launch::job::target::{holder, supervisor, takeover, terminal};
+use crate::launch::job::detached::runner;
+use crate::launch::job::records::Store;
+use crate::launch::job::target::{detach, holder, supervisor, takeover, terminal};
 use args::HoldStep;
 
 /// Runs one step.
@@ -19,13 +21,16 @@ pub fn run(step: &HoldStep, console: &Console) -> Result<Exit, Failure> {
 fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> {
     match step {
         HoldStep::Protocol => console
-            .print(&format!("{}\n", bootstrap::RESERVATION_PROTOCOL_VERSION))
+            .print(&format!("{}\n{}\n", bootstrap::RESERVATION_PROTOCOL_VERSION, bootstrap::DETACH_PROTOCOL_VERSION))
             .map_err(|failure| failure.message)?,
         HoldStep::Shell { ticket, command, unheld } => {
             let warn = |warning: &str| console.warn(warning);
             return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());
         }
         HoldStep::Supervise => supervisor::supervise()?,
+        HoldStep::SuperviseDetached => detach::start_supervisor()?,
+        HoldStep::Runner { store } => runner::run(Store::at(store.clone()))?,
+        HoldStep::Launch { .. } => super::run::launch_detached()?,
         HoldStep::Terminal { program, arguments } => {
             let (error, program) = (terminal::exec_in_new_session(program, arguments), program.display());
             let (exit, message) = match error.kind() {

@@ -3,17 +3,23 @@
 pub mod args;
 pub(super) mod prepare;
 
-use std::{env, process};
+use std::ffi::OsString;
+use std::{env, io, process};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::config::values::Count;
-use crate::launch::job::caller::foreground::{self, JobRankMode};
+use crate::commands::args::Command;
+use crate::commands::invocation::Invocation;
+use crate::launch::job::caller::foreground::{self, Attached, JobRankMode};
+use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::signals::SignalRelay;
 use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::caller::terminal;
+use crate::launch::job::detached::launch::DetachedLaunch;
+use crate::launch::job::detached::submit;
 use crate::launch::launcher::add_port_hint;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::scheduler::reservation::waiter::WaitLimit;
 use args::RunArgs;
 use prepare::{exit_timeout_after_signal, prepare_run};
 
@@ -25,8 +31,11 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 }
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
-    let host_count = args.num.map(|Count(count)| count as usize);
     let (mut plan, launcher) = prepare_run(args, console)?;
+    if args.detach {
+        let reserver = build_requester(args, &plan, wait_limit(args));
+        return submit::submit(plan, launcher, reserver, wait_limit(args), args.log.as_deref());
+    }
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {
@@ -39,15 +48,49 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
             console.warn("-t: the job gets no terminal, because standard input is not one");
         }
     }
-    let gpus = args.job.choose.gpu.as_ref();
-    let rank_layout = host_count
-        .map_or(JobRankMode::Single, |_| JobRankMode::Ranks { gpus_per_host: gpus.map(|request| request.count) });
-    let wait_limit = to_wait_limit((!args.no_wait).then_some(args.wait.flatten()));
-    let gpu_requester = ReservationRequester::new(gpus, wait_limit, ReservationPurpose::Job)
-        .with_host_count(host_count.unwrap_or(1))
-        .with_job(plan.request.clone());
-    let signals =
-        SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_failure("handle signals"))?;
-    let status = foreground::run(&plan, rank_layout, launcher, gpu_requester, &signals)?;
+    let reserver = build_requester(args, &plan, wait_limit(args));
+    let signals = install_signal_relay(&plan)?;
+    let status = foreground::run(&plan, rank_mode(args), launcher, reserver, &signals, &Attached)?;
     Ok(signals.print_error_and_get_exit_code(status, console))
+}
+
+/// `peermon hold launch`: runs the saved command line of a detached job, and exits.
+pub(super) fn launch_detached() -> io::Result<()> {
+    let (detached, console) = (DetachedLaunch::receive()?, Console::new("peermon run"));
+    let mut signals = SignalRelay::default();
+    let result = parse_saved_arguments(&detached.submission.arguments).and_then(|args| {
+        let (mut plan, launcher) = prepare_run(&args, &console)?;
+        plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
+        detached.adapt(&mut plan);
+        let reserver = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args)));
+        signals = install_signal_relay(&plan)?;
+        foreground::run(&plan, rank_mode(&args), launcher, reserver, &signals, &*detached)
+    });
+    let status = detached.finish(result, signals.first_received_signal(), &console);
+    process::exit(signals.print_error_and_get_exit_code(status, &console))
+}
+
+fn parse_saved_arguments(arguments: &[OsString]) -> Result<RunArgs, Failure> {
+    match Invocation::from_argv(arguments.iter().cloned()).parse() {
+        Ok(Command::Run(args)) => Ok(RunArgs::clone(&args)),
+        _ => Err(Failure::new(Exit::Usage, "this peermon does not understand the job's command line", "")),
+    }
+}
+
+fn wait_limit(args: &RunArgs) -> WaitLimit {
+    to_wait_limit((!args.no_wait).then_some(args.wait.flatten()))
+}
+
+fn rank_mode(args: &RunArgs) -> JobRankMode {
+    let gpus_per_host = args.job.choose.gpu.as_ref().map(|request| request.count);
+    args.num.map_or(JobRankMode::Single, |_| JobRankMode::Ranks { gpus_per_host })
+}
+
+fn build_requester(args: &RunArgs, plan: &JobPlan, wait_limit: WaitLimit) -> ReservationRequester {
+    ReservationRequester::new(args.job.choose.gpu.as_ref(), wait_limit, ReservationPurpose::Job)
+        .with_job(plan.request.clone())
+}
+
+fn install_signal_relay(plan: &JobPlan) -> Result<SignalRelay, Failure> {
+    SignalRelay::install(exit_timeout_after_signal(plan), &plan.console).map_err(io_failure("handle signals"))
 }

@@ -105,6 +105,7 @@ pub(crate) fn prepare_job<'a>(
         process: None,
         terminal: None,
         hide_reserved_gpus: None,
+        detachment: None,
         ticket_without_gpus: None,
     };
     let plan = JobPlan {
@@ -116,7 +117,7 @@ pub(crate) fn prepare_job<'a>(
         gpus_by_uuid: args.gpu_uuid,
         port_forwards: Vec::new(),
         has_concurrent_logins: is_concurrent,
-        is_output_to_terminal: console.is_terminal(),
+        is_output_live: console.is_terminal(),
         prints_host_name: false,
         has_warned_of_minimal_env: AtomicBool::new(false),
         console: console.clone(),

@@ -34,7 +34,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
     }
     let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
     plan.spec.nice = nice;
-    plan.is_output_to_terminal = if json { console.is_stderr_terminal() } else { console.is_terminal() };
+    plan.is_output_live = if json { console.is_stderr_terminal() } else { console.is_terminal() };
     let mut gpu_requester =
         ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker)
             .with_job(plan.request.clone());

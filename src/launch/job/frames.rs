@@ -7,12 +7,15 @@ use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::find_daemon::DaemonLocator;
+use super::records::{HostProcess, JobRecord};
 use super::ticket::ReservationTicket;
+use crate::model::HostName;
 
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
 pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
@@ -20,6 +23,12 @@ pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
 /// The version of this build's frames. Version 1 has neither [`JobSpec::version`] nor [`SupervisorMessage::Version`], and each side
 /// sends later additions only to a peer that has announced them.
 pub(crate) const PROTOCOL_VERSION: u8 = 2;
+
+/// The exit code of a job that reached its time limit, as with timeout(1).
+pub(crate) const EXIT_TIME_LIMIT: i32 = 124;
+
+/// Asks the owner of a detached job to cancel it. `TERM` cannot, because a host that shuts down sends it too.
+pub(crate) const CANCEL_SIGNAL: Signal = Signal::SIGUSR1;
 
 /// Both sides send a frame at least this often.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,6 +69,18 @@ pub(crate) struct JobSpec {
     /// The ticket of any other job. A supervisor of version 1 would fail if it were in [`JobSpec::ticket`].
     #[serde(default)]
     pub ticket_without_gpus: Option<ReservationTicket>,
+    /// Sent only to a supervisor of [`super::caller::bootstrap::DETACH_PROTOCOL_VERSION`].
+    #[serde(default)]
+    pub detachment: Option<Detachment>,
+}
+
+/// What a supervisor does for `run --detach`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Detachment {
+    /// Start nothing. Report exit status 0 if the job could start here and write this log.
+    Check { log: Option<OsString> },
+    /// Keep the job once it has started. `store` is the path of the caller's records, and `host` the name of the chosen host.
+    Job { record: Box<JobRecord>, store: OsString, host: Option<HostName> },
 }
 
 impl JobSpec {
@@ -172,7 +193,11 @@ pub(super) enum SupervisorMessage {
     Version(u8),
     /// The supervisor awaits [`ControlMessage::Start`]; in version 1, only that of a rank. The first rank offers a free port.
     Ready(Option<u16>),
+    /// The process that will own a detached job. It precedes [`SupervisorMessage::Ready`].
+    Owner(HostProcess),
     Started,
+    /// The last report about a detached job.
+    Detached,
     Leaving(WorkerStopReason),
     Ended(JobEnd),
 }
@@ -190,6 +215,8 @@ pub(crate) enum JobEnd {
     NotReserved(String),
     /// The worker was not started, because it would have been withdrawn at once.
     Declined(WorkerStopReason),
+    /// The job was not started, because logind would end it at logout. Only for a [`Detachment`].
+    KilledAtLogout,
     NotFound,
     NotExecutable(String),
 }

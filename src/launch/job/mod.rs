@@ -4,8 +4,10 @@
 //! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running.
 
 pub mod caller;
+pub mod detached;
 pub mod find_daemon;
 pub mod frames;
+mod paths;
 pub mod records;
 mod rendezvous;
 pub mod target;

@@ -22,14 +22,18 @@ const MAX_REPORTED_HOSTS: usize = 8;
 /// Excludes hosts that do not match `[ssh] names`: a host chooses its own name, and ssh applies settings by name.
 /// Reports excluded hosts that ranked first.
 pub(crate) fn exclude_untrusted_host_names(query: &HostQuery, ranking: &mut Ranking<'_>, console: Option<&Console>) {
-    let Some(names) = &query.settings.files.ssh.names else { return };
-    let is_trusted = |host: &HostView| names.iter().any(|pattern| pattern.matches(&host.name));
+    let is_trusted = |host: &HostView| is_name_allowed(query, host);
     let skipped = ranking.eligible.iter().take_while(|ranked| !is_trusted(ranked.host)).count();
     if let Some((first, console)) = ranking.eligible.first().filter(|_| skipped > 0).zip(console) {
         let others = if skipped == 1 { String::new() } else { format!(" and {} more", skipped - 1) };
         console.info(format_args!("skipped {}{others}: not listed in [ssh] names", first.host.name));
     }
     ranking.exclude(&ExclusionReason::UntrustedName, |host| !is_trusted(host));
+}
+
+/// Whether `[ssh] names` is unset or lists the host.
+pub(crate) fn is_name_allowed(query: &HostQuery, host: &HostView) -> bool {
+    query.settings.files.ssh.names.as_ref().is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)))
 }
 
 /// Returns the hosts to try, best first.

@@ -33,7 +33,7 @@ const UNATTENDED_SSH_OPTIONS: [(&str, &str); 10] = [
     ("LogLevel", "INFO"),
 ];
 
-const AGENT_VAR: &str = "SSH_AUTH_SOCK";
+pub(crate) const AGENT_VAR: &str = "SSH_AUTH_SOCK";
 
 /// The state of the agent in `SSH_AUTH_SOCK`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,11 @@ pub(crate) enum SshAgentState {
 }
 
 impl SshAgentState {
+    /// Whether an agent has the socket `path`.
+    pub fn is_listening(path: impl AsRef<Path>) -> bool {
+        UnixStream::connect(path).is_ok()
+    }
+
     pub fn detect() -> Self {
         let Some(path) = env::var_os(AGENT_VAR).filter(|path| !path.is_empty()) else { return Self::Absent };
         let Ok(socket) = UnixStream::connect(path) else { return Self::Gone };

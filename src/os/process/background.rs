@@ -2,10 +2,12 @@
 //!
 //! A daemon that is started from a job's shell must neither keep the job's GPUs reserved nor end with the job.
 
+use std::fs::{File, OpenOptions};
+use std::io;
 use std::os::fd::RawFd;
 use std::process::Command;
 
-use procfs::process::{FDTarget, Process};
+use procfs::process::{FDInfo, FDTarget, Process};
 
 /// Set in every job. Its value identifies the job.
 pub const JOB_ENV_VAR: &str = "PEERMON_JOB";
@@ -29,9 +31,25 @@ pub fn exclude_from_jobs(command: &mut Command) -> &mut Command {
 
 /// Closes the holder pipes that this process has inherited. Call it at startup, before opening many files.
 pub fn close_reservation_pipes() {
+    close_files(|file| file.fd >= RESERVATION_PIPE_FD_MIN && matches!(file.target, FDTarget::Pipe(_)));
+}
+
+/// Closes everything but the standard streams, such as a lock of the user's script. Call it before opening any file.
+pub fn close_inherited_files() {
+    close_files(|file| file.fd > 2);
+}
+
+/// Replaces the three standard streams. The input, and any stream without a file, becomes `/dev/null`.
+pub fn redirect_standard_streams(output: Option<&File>, errors: Option<&File>) -> io::Result<()> {
+    let null = OpenOptions::new().read(true).write(true).open("/dev/null")?;
+    nix::unistd::dup2_stdin(&null)?;
+    nix::unistd::dup2_stdout(output.unwrap_or(&null))?;
+    Ok(nix::unistd::dup2_stderr(errors.unwrap_or(&null))?)
+}
+
+fn close_files(should_close: impl Fn(&FDInfo) -> bool) {
     let open = Process::myself().and_then(|process| process.fd()).into_iter().flatten().flatten();
-    let pipes = open.filter(|file| file.fd >= RESERVATION_PIPE_FD_MIN && matches!(file.target, FDTarget::Pipe(_)));
-    for descriptor in pipes.map(|file| file.fd).collect::<Vec<_>>() {
+    for descriptor in open.filter(should_close).map(|file| file.fd).collect::<Vec<_>>() {
         let _ = nix::unistd::close(descriptor);
     }
 }

@@ -13,6 +13,9 @@ use crate::launch::ssh::remote_shell;
 /// What `peermon hold protocol` prints. A later build that adds a version prints both.
 pub(crate) const RESERVATION_PROTOCOL_VERSION: &str = "peermon-hold-1.";
 
+/// Printed in addition by a build whose supervisor can keep a detached job. An older one would start it as an ordinary job.
+pub(crate) const DETACH_PROTOCOL_VERSION: &str = "peermon-hold-2.";
+
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const NOT_FOUND_MARKER: &str = "peermon-not-found";
 
@@ -25,6 +28,7 @@ pub(crate) fn command_holding_reservation(
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
+        RESERVATION_PROTOCOL_VERSION,
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
         &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
@@ -33,17 +37,28 @@ pub(crate) fn command_holding_reservation(
 }
 
 /// Starts a supervisor, which reads the job from its standard input.
-pub(crate) fn supervisor_command(nice: u8) -> String {
+pub(crate) fn supervisor_command(nice: u8, is_detached: bool) -> String {
     let wrapper = if nice == 0 { String::new() } else { format!("nice -n {nice} ") };
-    build_remote_launch_script(&wrapper, "supervise", &format!("echo {NOT_FOUND_MARKER}"), &[])
+    let (version, action) = if is_detached {
+        (DETACH_PROTOCOL_VERSION, "supervise-detached")
+    } else {
+        (RESERVATION_PROTOCOL_VERSION, "supervise")
+    };
+    build_remote_launch_script(version, &wrapper, action, &format!("echo {NOT_FOUND_MARKER}"), &[])
 }
 
 /// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
-fn build_remote_launch_script(wrapper: &str, action: &str, fallback: &str, arguments: &[&[u8]]) -> String {
+fn build_remote_launch_script(
+    version: &str,
+    wrapper: &str,
+    action: &str,
+    fallback: &str,
+    arguments: &[&[u8]],
+) -> String {
     let local_executable = peermon_executable().unwrap_or_default();
     let owner = fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid());
     let attempt = format!(
-        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{RESERVATION_PROTOCOL_VERSION}*) exec {wrapper}"$peermon" hold {action};; esac"#
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
     let search = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
     let script = format!(

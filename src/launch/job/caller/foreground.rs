@@ -18,10 +18,11 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
 use crate::launch::job::frames::{JobEnd, JobRole};
+use crate::launch::job::records::HostProcess;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
-use crate::model::HostView;
+use crate::model::{HostView, NodeId};
 use crate::os::clock;
 
 /// Whether the job is one command or several ranks.
@@ -31,6 +32,33 @@ pub(crate) enum JobRankMode {
     Ranks { gpus_per_host: Option<usize> },
 }
 
+/// What a detached job adds to its launch.
+pub(crate) trait LaunchObserver {
+    /// Called when `hosts` are ready, with the supervisor that will keep the job, if any. The command starts only if it returns
+    /// true.
+    fn permit_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool;
+
+    /// The logins that were refused to other launches, and must not be repeated.
+    fn refused_logins(&self) -> Vec<(NodeId, Failure)>;
+
+    fn record_refused_login(&self, host: NodeId, failure: &Failure);
+}
+
+/// Observes a job whose caller stays.
+pub(crate) struct Attached;
+
+impl LaunchObserver for Attached {
+    fn permit_start(&self, _: &[HostView], _: Option<HostProcess>) -> bool {
+        true
+    }
+
+    fn refused_logins(&self) -> Vec<(NodeId, Failure)> {
+        Vec::new()
+    }
+
+    fn record_refused_login(&self, _: NodeId, _: &Failure) {}
+}
+
 /// Returns the job's status, or an error if peermon itself fails.
 pub(crate) fn run(
     plan: &JobPlan,
@@ -38,10 +66,21 @@ pub(crate) fn run(
     mut launcher: Launcher<'_>,
     mut reserver: ReservationRequester,
     signals: &SignalRelay,
+    observer: &dyn LaunchObserver,
 ) -> Result<JobStatus, Failure> {
     let monitor = Arc::new(HostMonitor::new(launcher.query.clone()));
     let (mut start_failures, mut failed_logins) = (StartFailureTracker::default(), Vec::<Failure>::new());
     loop {
+        for (host, failure) in observer.refused_logins() {
+            if !failed_logins.contains(&failure) {
+                failed_logins.push(failure.clone());
+                if failed_logins.len() >= MAX_FAILED_LOGINS {
+                    launcher.cancel_reservations(&mut reserver);
+                    return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
+                }
+                launcher.exclude_host(host, failure);
+            }
+        }
         let mut connections = match launcher.connect_to_best_hosts(&mut reserver) {
             // No other host is eligible.
             Err(failure) if failed_logins.contains(&failure) => {
@@ -49,6 +88,11 @@ pub(crate) fn run(
             }
             result => result?,
         };
+        // Another launch may have been refused while this one waited.
+        if observer.refused_logins().iter().any(|(_, failure)| !failed_logins.contains(failure)) {
+            launcher.release_reservations(&mut reserver);
+            continue;
+        }
         let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
         signals.set_job_description(Some(format!("the job on {names}")));
         let result = match rank_mode {
@@ -56,18 +100,21 @@ pub(crate) fn run(
                 &plan.assign_to_host(connections.remove(0), JobRole::Single),
                 &monitor,
                 signals,
+                observer,
                 &plan.console,
             )
             .map(|outcome| vec![outcome]),
-            JobRankMode::Ranks { gpus_per_host } => ranks::run(plan, connections, gpus_per_host, &monitor, signals),
+            JobRankMode::Ranks { gpus_per_host } => {
+                ranks::run(plan, connections, gpus_per_host, &monitor, signals, observer)
+            }
         };
         signals.set_job_description(None);
         let mut outcomes =
             result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.cancel_reservations(&mut reserver))?;
         let (host, outcome) = outcomes.remove(0);
         let start_failure = start_failures.record_and_classify_outcome(host.id, &outcome);
-        let has_run =
-            matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
+        let has_run = matches!(outcome, JobOutcome::Detached)
+            || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.
@@ -78,6 +125,9 @@ pub(crate) fn run(
         };
         if let Some(signal) = signals.first_received_signal().filter(|_| start_failure.is_some()) {
             status = JobStatus::from(128 + signal as i32);
+        }
+        if let (Some(StartFailure::Refused), Some(failure)) = (start_failure, &status.failure) {
+            observer.record_refused_login(host.id, failure);
         }
         match (start_failure, status.failure.clone()) {
             (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
@@ -99,6 +149,7 @@ pub(crate) fn run(
         for (host, outcome) in outcomes {
             if start_failures.record_and_classify_outcome(host.id, &outcome) == Some(StartFailure::Refused) {
                 let status = JobStatus::from_outcome(outcome, &host.name, &plan.spec);
+                status.failure.iter().for_each(|failure| observer.record_refused_login(host.id, failure));
                 let Some(failure) = status.failure.clone().filter(|_| failed_logins.len() + 1 < MAX_FAILED_LOGINS)
                 else {
                     launcher.cancel_reservations(&mut reserver);
@@ -130,28 +181,39 @@ fn run_single_host_job(
     placed: &PlacedJob,
     monitor: &HostMonitor,
     signals: &SignalRelay,
+    observer: &dyn LaunchObserver,
     console: &Console,
 ) -> io::Result<(HostView, JobOutcome)> {
     let job = placed.start(Streams::inherited())?;
     let handle = job.handle();
     signals.forward_to(move |signal| handle.stop(signal));
-    let outcome = wait_for_job(job, placed, monitor, console, |_| {});
+    let handle = job.handle();
+    let outcome = wait_for_job(job, placed, monitor, console, |_, supervisor| {
+        if observer.permit_start(std::slice::from_ref(&placed.host), supervisor) {
+            handle.start(0);
+        } else {
+            handle.stop(Signal::SIGTERM);
+        }
+    });
     terminal::leave_raw_mode();
     Ok((placed.host.clone(), outcome))
 }
 
-/// Waits for the end of a job and prints its notices. `on_ready` gets the port that a rank offers.
+/// Waits for the end of a job and prints its notices. `on_ready` gets the port that a rank offers, and the supervisor
+/// that will keep a detached job.
 pub(super) fn wait_for_job(
     job: RemoteJob,
     PlacedJob { host, spec, .. }: &PlacedJob,
     monitor: &HostMonitor,
     console: &Console,
-    on_ready: impl Fn(Option<u16>),
+    on_ready: impl Fn(Option<u16>, Option<HostProcess>),
 ) -> JobOutcome {
     let (handle, chosen_at) = (job.handle(), clock::now());
     let (mut has_started, mut has_warned, mut was_raw) = (false, false, false);
+    let mut owner = None;
     job.wait(|notice| match notice {
-        JobNotice::Ready(port) => on_ready(port),
+        JobNotice::Owner(process) => owner = Some(process),
+        JobNotice::Ready(port) => on_ready(port, owner.take()),
         JobNotice::Started => has_started = true,
         JobNotice::Overdue => match monitor.host_liveness(host.id, chosen_at) {
             Liveness::Up => has_warned = false,

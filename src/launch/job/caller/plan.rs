@@ -17,7 +17,7 @@ use crate::config::export::Export;
 use crate::facts::Gpus;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::DaemonLocator;
-use crate::launch::job::frames::{JobRole, JobSpec};
+use crate::launch::job::frames::{Detachment, JobRole, JobSpec};
 use crate::launch::job::ticket::{ReservationTicket, requested_job};
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
@@ -37,8 +37,8 @@ pub(crate) struct JobPlan {
     pub port_forwards: Vec<OsString>,
     /// Whether several logins run at once, so that their prompts would compete for the terminal.
     pub has_concurrent_logins: bool,
-    /// Whether the job's output goes to a terminal.
-    pub is_output_to_terminal: bool,
+    /// Whether the user may be watching the job's output, on a terminal or in a log.
+    pub is_output_live: bool,
     /// Whether to name the host when the command has started.
     pub prints_host_name: bool,
     /// Whether the user has been told that a job gets only the minimal environment.
@@ -72,7 +72,7 @@ impl JobPlan {
         let transport = Transport::new(ssh, port_forwards, self.has_concurrent_logins);
         let inheritance = self.inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
         let mut variables = self.context.variables(inheritance, self.request.resources.cpus);
-        if self.is_output_to_terminal && self.spec.terminal.is_none() {
+        if self.is_output_live && self.spec.terminal.is_none() {
             // Python would buffer its output, because it sees a pipe.
             variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
         }
@@ -86,7 +86,7 @@ impl JobPlan {
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
         let has_gpus = Gpus::from_host_including_unusable(&host).is_some_and(|gpus| !gpus.list.is_empty());
         let hides_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
-        let spec = JobSpec {
+        let mut spec = JobSpec {
             variables,
             ticket,
             ticket_without_gpus,
@@ -95,6 +95,9 @@ impl JobPlan {
             hide_reserved_gpus: hides_gpus.then_some(daemon),
             ..self.spec.clone()
         };
+        if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
+            *name = Some(host.name.clone());
+        }
         let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
         PlacedJob { host, spec, transport, start_message, console: self.console.clone() }
     }

@@ -8,7 +8,7 @@ use std::{io, thread};
 use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::Signal;
 
-use super::foreground;
+use super::foreground::{self, LaunchObserver};
 use super::labelled::LabelledOutput;
 use super::liveness::HostMonitor;
 use super::plan::{JobPlan, PlacedJob};
@@ -18,12 +18,13 @@ use super::status::describe_signal;
 use super::streams::Streams;
 use crate::cli::console::Console;
 use crate::launch::job::frames::{JobEnd, JobRole};
+use crate::launch::job::records::HostProcess;
 use crate::launch::job::rendezvous;
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
 
 enum Event {
-    Ready(Option<u16>),
+    Ready(Option<u16>, Option<HostProcess>),
     Finished(usize, JobOutcome),
     Signal(Signal),
 }
@@ -36,6 +37,7 @@ pub(super) fn run(
     gpus: Option<usize>,
     monitor: &Arc<HostMonitor>,
     signals: &SignalRelay,
+    observer: &dyn LaunchObserver,
 ) -> io::Result<Vec<(HostView, JobOutcome)>> {
     let hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
     let ((sender, events), mut jobs) = (channel::unbounded(), Vec::new());
@@ -54,7 +56,7 @@ pub(super) fn run(
             plan.console.clone(),
         )?);
     }
-    let outcomes = supervise_ranks(&jobs, &hosts, &events, &plan.console);
+    let outcomes = supervise_ranks(&jobs, &hosts, &events, observer, &plan.console);
     Ok(outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect())
 }
 
@@ -70,8 +72,9 @@ fn start_rank(
     let job = placed.start(if label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
     let handle = job.handle();
     thread::spawn(move || {
-        let outcome =
-            foreground::wait_for_job(job, &placed, &monitor, &console, |port| drop(events.send(Event::Ready(port))));
+        let outcome = foreground::wait_for_job(job, &placed, &monitor, &console, |port, owner| {
+            drop(events.send(Event::Ready(port, owner)))
+        });
         let _ = events.send(Event::Finished(rank, output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome)));
     });
     Ok(handle)
@@ -81,6 +84,7 @@ fn supervise_ranks(
     jobs: &[JobHandle],
     hosts: &[HostView],
     events: &Receiver<Event>,
+    observer: &dyn LaunchObserver,
     console: &Console,
 ) -> Vec<(usize, JobOutcome)> {
     let stop_all = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
@@ -88,11 +92,16 @@ fn supervise_ranks(
     let (mut port, mut failures, mut has_started, mut is_stopping) = (None, Vec::new(), false, false);
     while running > 0 {
         match events.recv().expect("the caller has a sender") {
-            Event::Ready(offered_port) => {
+            Event::Ready(offered_port, owner) => {
                 (not_ready, port) = (not_ready - 1, port.or(offered_port));
                 if let Some(port) = port.filter(|_| not_ready == 0 && !is_stopping) {
-                    has_started = true;
-                    jobs.iter().for_each(|job| job.start(port));
+                    has_started = observer.permit_start(hosts, owner);
+                    if has_started {
+                        jobs.iter().for_each(|job| job.start(port));
+                    } else {
+                        is_stopping = true;
+                        stop_all(Signal::SIGTERM);
+                    }
                 }
             }
             Event::Signal(signal) => {
@@ -136,13 +145,13 @@ mod tests {
         let first_outcome = |last_ready: Option<Event>| {
             let (sender, events) = channel::unbounded();
             let finished = [Event::Finished(0, JobOutcome::Interrupted), Event::Finished(1, JobOutcome::Disconnected)];
-            for event in [Event::Ready(Some(29_500))].into_iter().chain(last_ready).chain(finished) {
+            for event in [Event::Ready(Some(29_500), None)].into_iter().chain(last_ready).chain(finished) {
                 assert!(sender.send(event).is_ok());
             }
             let jobs = [JobHandle::disconnected(), JobHandle::disconnected()];
-            supervise_ranks(&jobs, &[], &events, &Console::new("test")).remove(0).1
+            supervise_ranks(&jobs, &[], &events, &foreground::Attached, &Console::new("test")).remove(0).1
         };
         assert!(matches!(first_outcome(None), JobOutcome::Interrupted));
-        assert!(matches!(first_outcome(Some(Event::Ready(None))), JobOutcome::Disconnected));
+        assert!(matches!(first_outcome(Some(Event::Ready(None, None))), JobOutcome::Disconnected));
     }
 }

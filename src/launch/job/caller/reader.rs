@@ -41,6 +41,8 @@ impl SupervisorMessageReader {
                 SupervisorMessage::Stderr(bytes) => self.write(&self.stderr_writer, &bytes),
                 SupervisorMessage::Warning(text) => notify(JobNotice::Warning(text)),
                 SupervisorMessage::Ready(port) => notify(JobNotice::Ready(port)),
+                SupervisorMessage::Owner(process) => notify(JobNotice::Owner(process)),
+                SupervisorMessage::Detached => return JobOutcome::Detached,
                 SupervisorMessage::Version(announced) => {
                     version = announced;
                     let _ = self.events.send(Event::AwaitsPermission);

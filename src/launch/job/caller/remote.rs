@@ -19,6 +19,7 @@ use super::transport::Transport;
 use crate::launch::job::frames::{
     self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, WindowSize, WorkerStopReason,
 };
+use crate::launch::job::records::HostProcess;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -55,7 +56,9 @@ pub(crate) enum JobNotice {
     Recovered,
     /// Repeated while heartbeats are missing. See [`JobHandle::report_host_down`].
     Overdue,
-    /// The rank awaits [`JobHandle::start`]. The first rank offers a free port.
+    /// The supervisor that will keep a detached job.
+    Owner(HostProcess),
+    /// The rank or detached job awaits [`JobHandle::start`]. The first rank offers a free port.
     Ready(Option<u16>),
     Started,
     Leaving(WorkerStopReason),
@@ -65,6 +68,8 @@ pub(crate) enum JobNotice {
 #[derive(Debug)]
 pub(crate) enum JobOutcome {
     Ended(JobEnd),
+    /// The command has started, and its supervisor keeps it.
+    Detached,
     /// The host has no suitable peermon. Nothing was started.
     NoSupervisor,
     /// ssh ended before anything was started.
@@ -128,7 +133,7 @@ impl JobHandle {
         self.0.send(Event::Stop(signal)).is_ok()
     }
 
-    /// Lets a rank that is ready start.
+    /// Lets a rank or a detached job that is ready start.
     pub fn start(&self, port: u16) {
         let _ = self.0.send(Event::Send(ControlMessage::Start(port)));
     }
@@ -177,7 +182,7 @@ impl RemoteJob {
         streams: Streams,
         on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
-        let mut ssh = transport.spawn_supervisor_over_ssh(spec.nice)?;
+        let mut ssh = transport.spawn_supervisor_over_ssh(&spec)?;
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
         let ((stdin, stdout), stderr) = pipes.expect("all three are piped");
         let ((sender, events), (control_sender, queued)) = (channel::unbounded(), channel::unbounded());
@@ -201,7 +206,7 @@ impl RemoteJob {
         });
         Ok(Self {
             ssh,
-            awaits_start_permission: matches!(spec.role, JobRole::Rank { .. }),
+            awaits_start_permission: needs_explicit_start(&spec),
             spec,
             sender,
             events,
@@ -264,7 +269,7 @@ impl RemoteJob {
                 Ok(Event::AwaitsPermission) => self.awaits_start_permission = true,
                 Ok(Event::Contact) => (last_contact, is_writing) = (now, false),
                 Ok(Event::Writing) => (last_contact, is_writing) = (now, true),
-                Ok(Event::JobNotice(JobNotice::Ready(_))) if !matches!(self.spec.role, JobRole::Rank { .. }) => {
+                Ok(Event::JobNotice(JobNotice::Ready(_))) if !needs_explicit_start(&self.spec) => {
                     self.send(ControlMessage::Start(0));
                 }
                 Ok(Event::JobNotice(notice)) => notify(notice),
@@ -357,4 +362,9 @@ impl RemoteJob {
             }
         });
     }
+}
+
+/// Whether the command waits for [`JobHandle::start`], whatever the supervisor's version.
+fn needs_explicit_start(spec: &JobSpec) -> bool {
+    matches!(spec.role, JobRole::Rank { .. }) || spec.detachment.is_some()
 }

@@ -26,7 +26,7 @@ pub(crate) enum StartFailure {
     Refused,
     /// The login hung.
     Hung,
-    /// The host has no suitable peermon.
+    /// The host has no suitable peermon, or would not let it outlive the login.
     NoPeermon,
 }
 
@@ -57,7 +57,7 @@ impl StartFailureTracker {
                 (*count <= MAX_FAILED_TAKEOVERS).then_some(StartFailure::Temporary)
             }
             JobOutcome::LoginTimedOut => Some(StartFailure::Hung),
-            JobOutcome::NoSupervisor => Some(StartFailure::NoPeermon),
+            JobOutcome::NoSupervisor | JobOutcome::Ended(JobEnd::KilledAtLogout) => Some(StartFailure::NoPeermon),
             _ => {
                 self.unexplained_disconnects.remove(&host);
                 self.failed_takeovers.remove(&host);

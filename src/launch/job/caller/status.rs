@@ -8,13 +8,10 @@ use signal_hook::consts::SIGPIPE;
 use super::remote::{JobNotice, JobOutcome, NO_RESPONSE_WARNING_AFTER};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::frames::{JobEnd, JobSpec};
+use crate::launch::job::frames::{EXIT_TIME_LIMIT, JobEnd, JobSpec};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::HostName;
-
-/// The exit code of a job that reached its time limit, as with timeout(1).
-pub(crate) const EXIT_TIME_LIMIT: i32 = 124;
 
 /// An exit code, and the error to print with it.
 #[derive(Debug)]
@@ -61,6 +58,13 @@ impl JobStatus {
             JobOutcome::Ended(JobEnd::Declined(reason)) => {
                 fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
             }
+            JobOutcome::Detached => Self::from(0),
+            JobOutcome::Ended(JobEnd::KilledAtLogout) => {
+                let message = format!(
+                    "{host} ends your processes at logout (KillUserProcesses), so it cannot keep a detached job"
+                );
+                fail(Exit::Failed, message, &format!("run 'ssh {host} loginctl enable-linger', then try again"))
+            }
             JobOutcome::Ended(JobEnd::NotFound) => {
                 let hint = if program.contains([' ', '=']) { "for shell syntax, use: sh -c '...'" } else { "" };
                 fail(Exit::SshNotFound, format!("{program}: command not found on {host}"), hint)
@@ -70,7 +74,8 @@ impl JobStatus {
             }
             JobOutcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
-                fail(Exit::Failed, format!("found no current peermon on {host}"), hint)
+                let purpose = if spec.detachment.is_some() { " that can keep a detached job" } else { "" };
+                fail(Exit::Failed, format!("found no current peermon on {host}{purpose}"), hint)
             }
             JobOutcome::NotConnected {
                 code: Some(EXIT_SSH_FAILED) | None,
@@ -136,6 +141,7 @@ pub(crate) fn print_notice(notice: &JobNotice, host: &HostName, spec: &JobSpec, 
             spec.lost_after
         )),
         JobNotice::Recovered => console.info(format_args!("contact with {host} restored")),
-        JobNotice::Overdue | JobNotice::Ready(_) | JobNotice::Started | JobNotice::Leaving(_) => {}
+        JobNotice::Overdue | JobNotice::Owner(_) | JobNotice::Ready(_) | JobNotice::Started | JobNotice::Leaving(_) => {
+        }
     }
 }

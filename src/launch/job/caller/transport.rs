@@ -8,8 +8,10 @@ use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use procfs::process::Process;
 
 use super::{bootstrap, signals};
+use crate::launch::job::frames::{Detachment, JobSpec};
 use crate::launch::ssh::command::SshCommand;
 use crate::launch::ssh::effective::EffectiveConfig;
+use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 
 /// The ssh command for one job.
 pub(super) struct Transport {
@@ -57,11 +59,17 @@ impl Transport {
     }
 
     /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
-    pub fn spawn_supervisor_over_ssh(&self, nice: u8) -> io::Result<Child> {
+    pub fn spawn_supervisor_over_ssh(&self, spec: &JobSpec) -> io::Result<Child> {
         // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(self.ssh.args());
-        command.arg(bootstrap::supervisor_command(nice));
+        command.arg(bootstrap::supervisor_command(spec.nice, spec.detachment.is_some()));
+        // The job that is being checked will not have this agent.
+        if matches!(spec.detachment, Some(Detachment::Check { .. }))
+            && SshAgentState::detect() == SshAgentState::Forwarded
+        {
+            command.env_remove(AGENT_VAR);
+        }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         if !self.may_prompt {
             // BatchMode does not reach the ssh that connects to a jump host.

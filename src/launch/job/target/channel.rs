@@ -1,8 +1,11 @@
 //! The supervisor's end of the job channel, and the events that its threads deliver to the main loop.
+//!
+//! Once a job is detached, its log takes the caller's place.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use crossbeam::channel::{Receiver, Sender};
@@ -14,12 +17,20 @@ use crate::launch::job::frames::{
     self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, SupervisorMessage, UNACKED_INPUT_CHUNKS_MAX, WindowSize,
     WorkerStopReason,
 };
+use crate::os::process::background;
 
 /// The number of threads that are waiting for the caller to accept output.
 static BLOCKED_OUTPUT_THREADS: AtomicUsize = AtomicUsize::new(0);
 
 /// The bytes of output that have been read from the job.
 static RELAYED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The log of a job that is or will be detached, and the first error in writing it.
+static LOG: OnceLock<File> = OnceLock::new();
+static LOG_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+static IS_START_PERMITTED: AtomicBool = AtomicBool::new(false);
+static IS_DETACHED: AtomicBool = AtomicBool::new(false);
 
 pub(super) enum Event {
     Contact,
@@ -43,7 +54,52 @@ pub(super) fn spawn_event_thread(events: &Sender<Event>, task: impl FnOnce(&Send
 }
 
 pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
-    frames::write(io::stdout().lock(), report)
+    match report {
+        SupervisorMessage::Warning(text) => write_notice_to_log(text),
+        SupervisorMessage::Stdout(bytes) | SupervisorMessage::Stderr(bytes) => write_to_log(bytes),
+        _ => {}
+    }
+    let stdout = io::stdout().lock();
+    if IS_DETACHED.load(Ordering::SeqCst) {
+        Err(io::ErrorKind::NotConnected.into())
+    } else {
+        frames::write(stdout, report)
+    }
+}
+
+/// Copies all later warnings and output to `log`.
+pub(super) fn set_log(log: File) {
+    let _ = LOG.set(log);
+}
+
+pub(super) fn write_notice_to_log(text: &str) {
+    write_to_log(format!("peermon: {text}\n").as_bytes());
+}
+
+/// The job keeps running if this fails, because space may be freed.
+fn write_to_log(bytes: &[u8]) {
+    if let Some(Err(error)) = LOG.get().map(|mut log| log.write_all(bytes)) {
+        let _ = LOG_ERROR.set(error);
+    }
+}
+
+pub(super) fn log_error() -> Option<&'static io::Error> {
+    LOG_ERROR.get()
+}
+
+pub(super) fn is_start_permitted() -> bool {
+    IS_START_PERMITTED.load(Ordering::SeqCst)
+}
+
+/// Closes the channel. The log becomes the error stream, to which the holder writes its notices.
+pub(super) fn detach() {
+    let mut stdout = io::stdout().lock();
+    // The job goes on even if the caller is gone.
+    let _ = frames::write(&mut stdout, &SupervisorMessage::Detached);
+    IS_DETACHED.store(true, Ordering::SeqCst);
+    if let Err(error) = background::redirect_standard_streams(None, LOG.get()) {
+        write_notice_to_log(&format!("cannot close the login's streams: {error}"));
+    }
 }
 
 pub(super) fn warn(warning: &str) {
@@ -97,7 +153,10 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
             ControlMessage::Heartbeat => {}
             ControlMessage::Input(bytes) => drop(input.send(Some(bytes))),
             ControlMessage::EndOfInput => drop(input.send(None)),
-            ControlMessage::Start(port) => drop(events.send(Event::Start(port))),
+            ControlMessage::Start(port) => {
+                IS_START_PERMITTED.store(true, Ordering::SeqCst);
+                let _ = events.send(Event::Start(port));
+            }
             ControlMessage::Resize(size) => drop(events.send(Event::Resize(size))),
             ControlMessage::Retire => drop(events.send(Event::Withdraw(WorkerStopReason::Scaled))),
             ControlMessage::Stop(signal_number) => {

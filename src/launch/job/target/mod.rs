@@ -4,6 +4,7 @@
 
 mod channel;
 mod descendants;
+pub mod detach;
 mod ending;
 mod hold;
 pub mod holder;

@@ -40,7 +40,8 @@ pub(super) struct StartedJob {
     pub streams: Streams,
 }
 
-/// The supervisor's ends of the job's standard streams. With a terminal, they are its master, and `errors` is `None`.
+/// The supervisor's ends of the job's standard streams. With a terminal, they are its master. `errors` is `None` if
+/// there is only one output.
 pub(super) struct Streams {
     pub input: File,
     pub output: File,
@@ -165,6 +166,13 @@ fn connect_streams(spec: &JobSpec, command: &mut Command) -> io::Result<Streams>
         return Ok(Streams { input: master.try_clone()?, output: master, errors: None, output_stream_paths });
     }
     let pipe = || io::pipe().map(|(reader, writer)| (OwnedFd::from(reader), OwnedFd::from(writer)));
+    if spec.detachment.is_some() {
+        // One pipe keeps the order of the two streams in the log.
+        let ((stdin, input), (output, stdout)) = (pipe()?, pipe()?);
+        let output_stream_paths = vec![name(&stdout)?];
+        command.stdin(stdin).stdout(stdout.try_clone()?).stderr(stdout);
+        return Ok(Streams { input: input.into(), output: output.into(), errors: None, output_stream_paths });
+    }
     let ((stdin, input), (output, stdout), (errors, stderr)) = (pipe()?, pipe()?, pipe()?);
     let output_stream_paths = vec![name(&stdout)?, name(&stderr)?];
     command.stdin(stdin).stdout(stdout).stderr(stderr);

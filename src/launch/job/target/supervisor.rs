@@ -6,7 +6,9 @@ use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -14,18 +16,20 @@ use crossbeam::channel::{Receiver, Sender, unbounded};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_bytes::ByteBuf;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
 use super::descendants::{Descendants, ProcessScope, reap_child};
+use super::detach::DetachedJob;
 use super::ending::{KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
 use super::setup::{self, StartedJob, Streams};
 use super::terminal;
 use crate::launch::job::frames::{
-    self, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER, SupervisorMessage,
-    WorkerStopReason,
+    self, CANCEL_SIGNAL, Detachment, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER,
+    SupervisorMessage, WorkerStopReason,
 };
+use crate::launch::job::paths;
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -41,6 +45,9 @@ const TERMINAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The output that a failed command's helpers may still deliver to a slow reader: several times what their pipes hold.
 const OUTPUT_AFTER_FAILURE_MAX: usize = 1 << 20;
 
+/// The first signal that this process has received.
+static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
+
 /// Reads a job from standard input and supervises it.
 pub(crate) fn supervise() -> io::Result<()> {
     writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
@@ -49,15 +56,35 @@ pub(crate) fn supervise() -> io::Result<()> {
         send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
     }
     thread::spawn(channel::send_heartbeats);
-    let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM, SIGUSR1, TIME_LIMIT_SIGNAL as i32])?;
+    let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM, CANCEL_SIGNAL as i32, TIME_LIMIT_SIGNAL as i32])?;
     let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
     spawn_event_thread(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
     spawn_event_thread(&sender, move |_| {
-        Event::Signal(signals.forever().flat_map(Signal::try_from).next().unwrap_or(Signal::SIGTERM))
+        let signal = signals.forever().flat_map(Signal::try_from).next().unwrap_or(Signal::SIGTERM);
+        Event::Signal(*RECEIVED_SIGNAL.get_or_init(|| signal))
     });
+    let report_end = |end| send_to_caller(&SupervisorMessage::Ended(end));
+    let mut detached = match &spec.detachment {
+        None => None,
+        Some(Detachment::Check { log }) => {
+            return report_end(paths::check(&spec, log.as_ref().map(Path::new)).err().unwrap_or(JobEnd::Exited(0)));
+        }
+        Some(Detachment::Job { record, store, host }) => {
+            let host = host.as_ref().ok_or(io::ErrorKind::InvalidData)?;
+            match DetachedJob::prepare(&spec, record, host, Path::new(store)) {
+                Ok(job) => Some(job),
+                Err(end) => return report_end(end),
+            }
+        }
+    };
     let StartedJob { pid, variables, streams } = match setup::start(&spec, &sender, &events) {
         Ok(job) => job,
-        Err(end) => return send_to_caller(&SupervisorMessage::Ended(end)),
+        Err(end) => {
+            if let Some(job) = detached {
+                job.record_failed_start(&end, ending_signal());
+            }
+            return report_end(end);
+        }
     };
     let Streams { input, output, errors, output_stream_paths: output_names } = streams;
     let mut supervisor = Supervisor {
@@ -79,7 +106,12 @@ pub(crate) fn supervise() -> io::Result<()> {
         last_report_thread: None,
     };
     let _ = send_to_caller(&SupervisorMessage::Started);
-    thread::spawn(move || channel::write_input(input, &chunks));
+    if let Some(job) = &mut detached {
+        drop(input);
+        job.take_over();
+    } else {
+        thread::spawn(move || channel::write_input(input, &chunks));
+    }
     supervisor.spawn_output_relay(Some(output), SupervisorMessage::Stdout);
     supervisor.spawn_output_relay(errors, SupervisorMessage::Stderr);
     let child_exit_sender = supervisor.sender.clone();
@@ -88,8 +120,19 @@ pub(crate) fn supervise() -> io::Result<()> {
     });
     supervisor.run();
     supervisor.descendants.stop_cleanup_watchdog();
-    supervisor.report_job_end();
+    match detached.zip(supervisor.end.as_ref()) {
+        Some((job, end)) => {
+            let _ = supervisor.last_report_thread.take().map(JoinHandle::join);
+            job.record_end(end, ending_signal());
+        }
+        None => supervisor.report_job_end(),
+    }
     Ok(())
+}
+
+/// The signal with which the user or the system has ended the job.
+fn ending_signal() -> Option<Signal> {
+    RECEIVED_SIGNAL.get().copied().filter(|signal| *signal != TIME_LIMIT_SIGNAL)
 }
 
 fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString)>, worker: Pid) -> Command {
@@ -232,6 +275,10 @@ impl Supervisor {
             Ok(Event::Disconnected) => self.last_caller_frame_time = None,
             Ok(Event::Stop(signal)) => self.stop_processes(ProcessScope::All, signal),
             Ok(Event::Signal(TIME_LIMIT_SIGNAL)) => self.end_at_time_limit(),
+            Ok(Event::Signal(CANCEL_SIGNAL)) => {
+                self.warn("the job was cancelled".to_owned());
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+            }
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
@@ -241,6 +288,10 @@ impl Supervisor {
             Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
             Ok(Event::Start(_) | Event::Withdraw(_) | Event::Reported) | Err(_) => {}
+        }
+        if self.spec.detachment.is_some() {
+            // The log has taken the caller's place, and never goes away.
+            self.last_caller_frame_time = Some(clock::now());
         }
         self.last_caller_frame_time =
             self.last_caller_frame_time.filter(|time| clock::now().since(*time) < self.spec.lost_after);

@@ -1,0 +1,235 @@
+//! The launch process of a detached job: an ordinary caller that records the start before it permits it.
+//!
+//! It ends once the supervisor has taken the job over. For several hosts it stays as the coordinator, which writes the log and
+//! records the end.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::{env, thread};
+
+use nix::sys::signal::{Signal, kill};
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{Pid, setsid};
+use signal_hook::iterator::Signals;
+
+use super::Submission;
+use super::logins::LoginHistory;
+use super::queue::Queue;
+use super::submission::{age, aged_request};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::launch::job::caller::foreground::LaunchObserver;
+use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::caller::status::JobStatus;
+use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, EXIT_TIME_LIMIT};
+use crate::launch::job::paths;
+use crate::launch::job::records::{End, HostProcess, Start, Store};
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::model::job::JobState;
+use crate::model::{HostView, NodeId};
+use crate::os::clock;
+use crate::os::process::background;
+use crate::scheduler::reservation::waiter::WaitLimit;
+
+/// One attempt to launch a detached job.
+pub(crate) struct DetachedLaunch {
+    pub submission: Submission,
+    store: Store,
+    queue: Queue,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The start is recorded, so the job is never tried again.
+    has_started: bool,
+    /// The parent no longer wants the job to start.
+    is_withdrawn: bool,
+    is_cancelled: bool,
+    /// Why the start could not be recorded.
+    failure: Option<Failure>,
+}
+
+impl DetachedLaunch {
+    /// Reads the job from standard input, and adopts its submitter's directory and umask.
+    pub fn receive() -> io::Result<Arc<Self>> {
+        let mut parent = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+        let submission = Submission::decode(&mut parent)?;
+        nix::unistd::dup2_stdin(File::open("/dev/null")?)?;
+        // Only a relative path to ssh or its configuration needs the directory, and ssh reports that.
+        let _ = submission.current_directory.as_ref().map(env::set_current_dir);
+        umask(Mode::from_bits_truncate(submission.process.umask));
+        // Any other launch may need the terminal for a password.
+        if submission.has_coordinator() {
+            setsid()?;
+        }
+        let store = submission.store();
+        let queue = Queue::of_host(&store, &submission.record.origin);
+        let launch = Arc::new(Self { submission, store, queue, state: Mutex::default() });
+        let (mut signals, shared) = (Signals::new([CANCEL_SIGNAL as i32])?, Arc::clone(&launch));
+        thread::spawn(move || signals.forever().for_each(|_| shared.cancel()));
+        let shared = Arc::clone(&launch);
+        thread::spawn(move || {
+            let _ = io::copy(&mut parent, &mut io::sink());
+            shared.withdraw();
+        });
+        Ok(launch)
+    }
+
+    /// Makes the plan from the saved command line that of the submitted job.
+    pub fn adapt(&self, plan: &mut JobPlan) {
+        let submission = &self.submission;
+        plan.request = aged_request(&submission.request, submission.submitted);
+        plan.spec.directory.clone_from(&submission.job_directory);
+        plan.context.process = submission.process;
+        plan.has_concurrent_logins |= !submission.is_attended;
+        plan.is_output_live = true;
+        plan.prints_host_name &= submission.is_attended && !submission.has_coordinator();
+        plan.spec.detachment = (!submission.has_coordinator()).then(|| Detachment::Job {
+            record: Box::new(submission.record.clone()),
+            store: self.store.path().into(),
+            host: None,
+        });
+    }
+
+    /// What is left of `--wait`.
+    pub fn remaining_wait(&self, limit: WaitLimit) -> WaitLimit {
+        match limit {
+            WaitLimit::For(limit) if !self.submission.is_attended => {
+                WaitLimit::For(limit.saturating_sub(age(self.submission.submitted)))
+            }
+            limit => limit,
+        }
+    }
+
+    /// Records what has become of the job, and returns the status of this process. `signal` is the first that it received.
+    pub fn finish(&self, result: Result<JobStatus, Failure>, signal: Option<Signal>, console: &Console) -> JobStatus {
+        let (mut state, id) = (self.state(), self.submission.record.id);
+        let result = state.failure.take().map_or(result, Err);
+        let has_found_host = result.is_ok();
+        let status = result.unwrap_or_else(JobStatus::from);
+        let message =
+            status.failure.as_ref().map(
+                |Failure { message, hint, .. }| {
+                    if hint.is_empty() { message.clone() } else { format!("{message}; {hint}") }
+                },
+            );
+        if state.has_started && self.submission.has_coordinator() {
+            let end = match signal {
+                _ if state.is_cancelled => End::now(JobState::Cancelled, Some(status.code), None),
+                Some(signal) => End::now(JobState::Lost, None, Some(format!("its coordinator received {signal}"))),
+                None => coordinated_end(&status, message),
+            };
+            if let Err(error) = self.store.end(id, &end) {
+                console.warn(format_args!("cannot record the end of the job: {error}"));
+            }
+        } else if !(state.has_started || self.submission.is_attended || state.is_withdrawn || signal.is_some()) {
+            // What the job's host has rejected is a mistake in the job. Anything else may be repaired.
+            let is_rejected = has_found_host && status.code != EXIT_SSH_FAILED;
+            let has_expired = self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
+            if is_rejected || has_expired {
+                self.end_before_start(&End::now(JobState::Failed, Some(status.code), message));
+            } else {
+                self.queue.stall(id, &message.unwrap_or_default());
+            }
+        }
+        status
+    }
+
+    fn end_before_start(&self, end: &End) {
+        let id = self.submission.record.id;
+        match self.store.end_before_start(id, end) {
+            Ok(_) => self.queue.remove(id),
+            Err(error) => self.queue.stall(id, &format!("cannot write its record: {error}")),
+        }
+    }
+
+    fn cancel(&self) {
+        let mut state = self.state();
+        state.is_cancelled = true;
+        if !state.has_started && !self.submission.is_attended {
+            self.end_before_start(&End::now(JobState::Cancelled, None, None));
+        }
+        state.is_withdrawn = true;
+        let _ = kill(Pid::this(), Signal::SIGTERM);
+    }
+
+    fn withdraw(&self) {
+        let mut state = self.state();
+        if !state.has_started {
+            state.is_withdrawn = true;
+            let _ = kill(Pid::this(), Signal::SIGTERM);
+        }
+    }
+
+    /// Returns false if the job was cancelled or another process has started it.
+    fn record_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> Result<bool, String> {
+        let (record, cannot_record) =
+            (&self.submission.record, |error: io::Error| format!("cannot record the job's start: {error}"));
+        let log = supervisor.is_none().then(|| paths::open_log(&record.log)).transpose()?;
+        let start = Start {
+            at: clock::wall_seconds(),
+            hosts: hosts.iter().map(|host| host.name.clone()).collect(),
+            owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(cannot_record)?,
+        };
+        if self.submission.is_attended {
+            self.store.create(record, Some(&start)).map_err(cannot_record)?;
+            // The submitter may have been killed.
+            let _ = writeln!(io::stdout(), "{}", record.id);
+        } else {
+            let is_first = self.store.start(record.id, &start).map_err(cannot_record)?;
+            self.queue.remove(record.id);
+            if !is_first {
+                return Ok(false);
+            }
+        }
+        if let Some(log) = log {
+            background::redirect_standard_streams(Some(&log), Some(&log)).map_err(cannot_record)?;
+        }
+        Ok(true)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("a panic ends the process")
+    }
+}
+
+impl LaunchObserver for DetachedLaunch {
+    fn permit_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool {
+        let mut state = self.state();
+        if state.has_started || state.is_withdrawn {
+            return false;
+        }
+        match self.record_start(hosts, supervisor) {
+            Ok(is_first) => (state.has_started, state.is_withdrawn) = (is_first, !is_first),
+            Err(message) => state.failure = Some(Failure::new(Exit::Failed, message, "")),
+        }
+        self.queue.wake_runner();
+        state.has_started
+    }
+
+    fn refused_logins(&self) -> Vec<(NodeId, Failure)> {
+        if self.submission.is_attended {
+            return Vec::new();
+        }
+        LoginHistory::of(&self.queue).refusals(&self.submission.record.ssh)
+    }
+
+    fn record_refused_login(&self, host: NodeId, failure: &Failure) {
+        if !self.submission.is_attended {
+            LoginHistory::of(&self.queue).record_refusal(&self.submission.record.ssh, host, failure);
+        }
+    }
+}
+
+/// The end of a job on several hosts. A status without a failure is the command's own.
+fn coordinated_end(status: &JobStatus, message: Option<String>) -> End {
+    match (status.code, &status.failure) {
+        (0, _) => End::now(JobState::Done, Some(0), None),
+        (EXIT_SSH_FAILED, Some(_)) => End::now(JobState::Lost, None, message),
+        (EXIT_TIME_LIMIT, Some(_)) => End::now(JobState::Timeout, Some(EXIT_TIME_LIMIT), message),
+        (code, _) => End::now(JobState::Failed, Some(code), message),
+    }
+}

@@ -1,0 +1,142 @@
+//! Finds out at submission whether a job could start with nobody present, by asking one of its possible hosts.
+
+use std::env;
+use std::io;
+use std::path::Path;
+
+use super::logins::LoginHistory;
+use crate::cli::demo;
+use crate::cli::exit::{Exit, Failure};
+use crate::client::HostTable;
+use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::caller::remote::JobOutcome;
+use crate::launch::job::caller::retry::{StartFailure, StartFailureTracker};
+use crate::launch::job::caller::status::{JobStatus, io_failure};
+use crate::launch::job::caller::streams::Streams;
+use crate::launch::job::frames::{Detachment, JobEnd, JobRole, JobSpec};
+use crate::launch::job::paths;
+use crate::launch::job::records::JobRecord;
+use crate::launch::launcher::{HostSelection, Launcher};
+use crate::launch::ssh::candidates::is_name_allowed;
+use crate::launch::ssh::unattended::AGENT_VAR;
+use crate::model::HostView;
+
+/// The most hosts that one submission logs in to.
+const HOSTS_MAX: usize = 4;
+
+/// One refusal may be the host's fault. More would count towards a ban wherever passwords are the rule.
+const REFUSALS_MAX: usize = 2;
+
+/// A shared connection would hide a login that needs the user.
+const SSH_OPTIONS: [&str; 3] = ["BatchMode=yes", "ControlPath=none", "ConnectTimeout=15"];
+
+pub(super) enum Verdict {
+    /// The job can be queued.
+    Unattended,
+    /// This host refused a login without a password and without a forwarded agent.
+    NeedsUser(String),
+}
+
+/// Fails if the job has a mistake that would keep it from starting. `plan` and `launcher` are of no use afterwards.
+pub(super) fn check(
+    record: &JobRecord,
+    plan: &mut JobPlan,
+    launcher: &mut Launcher<'_>,
+    table: &HostTable,
+    history: &LoginHistory,
+) -> Result<Verdict, Failure> {
+    let hosts = possible_hosts(launcher, table);
+    // The default name differs for every job, so only its directory counts.
+    let log = Some(&*record.log).filter(|log| log.exists()).or(record.log.parent());
+    let login = (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1);
+    let login = format!("{login:?}");
+    let files = format!("{:?}", (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH")));
+    let supervisor_log = (record.host_count == 1).then_some(&*record.log);
+    let local_spec = JobSpec { variables: env::vars_os().collect(), ..plan.spec.clone() };
+    // The files are probably shared if they are here too.
+    let has_files = paths::check(&local_spec, supervisor_log).is_ok();
+    let has_passed = |host: &&HostView| {
+        has_files && history.has_passed(&(&login, host.id)) || history.has_passed(&(&login, host.id, &files))
+    };
+    if hosts.iter().any(has_passed) {
+        return Ok(Verdict::Unattended);
+    }
+    let record_pass = |host: &HostView| {
+        history.record_pass(&(&login, host.id));
+        history.record_pass(&(&login, host.id, &files));
+    };
+    plan.spec.detachment = Some(Detachment::Check { log: supervisor_log.map(|log| log.into()) });
+    plan.has_concurrent_logins = true;
+    launcher.verbose = false;
+    launcher.login.options.options.extend(SSH_OPTIONS.map(Into::into));
+    let (mut refusals, mut mistakes, mut unreachable) = (Vec::new(), Vec::<Failure>::new(), None);
+    let mut has_only_unsuitable_hosts = true;
+    for host in hosts.iter().take(HOSTS_MAX) {
+        let outcome = ask_host(host, plan, launcher)?;
+        let start_failure = StartFailureTracker::default().record_and_classify_outcome(host.id, &outcome);
+        // The ranks of a coordinator do not detach, so any peermon will do.
+        let is_enough_for_rank = record.host_count > 1 && start_failure == Some(StartFailure::NoPeermon);
+        if is_enough_for_rank || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(0))) {
+            for Failure { message, .. } in mistakes {
+                plan.console.warn(message);
+            }
+            record_pass(host);
+            return Ok(Verdict::Unattended);
+        }
+        let failure = JobStatus::from_outcome(outcome, &host.name, &plan.spec).failure;
+        match start_failure {
+            Some(StartFailure::Refused) => refusals.push(host),
+            Some(StartFailure::Temporary | StartFailure::Hung) => unreachable = unreachable.or(failure.zip(Some(host))),
+            Some(StartFailure::NoPeermon) | None => mistakes.extend(failure),
+        }
+        has_only_unsuitable_hosts &= start_failure.is_some();
+        if refusals.len() == REFUSALS_MAX {
+            break;
+        }
+    }
+    if let Some(host) = refusals.first() {
+        return Ok(Verdict::NeedsUser(host.name.to_string()));
+    }
+    if unreachable.is_some() && demo::is_demo(&plan.daemon) {
+        return Err(Failure::new(Exit::Network, demo::NO_SSH_MESSAGE, ""));
+    }
+    // A host that was not asked, or did not answer, may have a suitable peermon.
+    let may_find_host = has_only_unsuitable_hosts && (hosts.len() > HOSTS_MAX || unreachable.is_some());
+    match mistakes.into_iter().next() {
+        Some(mistake) if !may_find_host => return Err(mistake),
+        Some(mistake) => plan.console.warn(format_args!("{}; the job will look for another host", mistake.message)),
+        None => {}
+    }
+    if let Some((failure, host)) = unreachable {
+        plan.console.warn(format_args!("cannot check that unattended logins work: {}", failure.message));
+        record_pass(host);
+    }
+    Ok(Verdict::Unattended)
+}
+
+/// Fails if the coordinator, which runs here, could not write `log`.
+pub(super) fn check_coordinator_log(log: &Path) -> Result<(), Failure> {
+    paths::check_log(log).map_err(|message| Failure::new(Exit::Failed, message, "use --log FILE"))
+}
+
+/// The hosts on which the job could run now or later, best first.
+fn possible_hosts<'a>(launcher: &Launcher<'_>, table: &'a HostTable) -> Vec<&'a HostView> {
+    let query = launcher.query.clone().including_busy_gpus();
+    let ranking = query.rank(table);
+    let mut hosts = ranking.best(usize::MAX);
+    hosts.extend(ranking.hosts_excluded_by_filters().filter(|host| query.could_become_eligible(host, table)));
+    hosts.retain(|host| is_name_allowed(&query, host));
+    hosts
+}
+
+fn ask_host(host: &HostView, plan: &JobPlan, launcher: &mut Launcher<'_>) -> Result<JobOutcome, Failure> {
+    launcher.selection = HostSelection::Named(host.name.clone());
+    let placed = plan.assign_to_host(launcher.preview_connection()?, JobRole::Single);
+    let streams = Streams {
+        input: Box::new(io::empty()),
+        is_terminal: false,
+        output: Box::new(io::sink()),
+        stderr_writer: Box::new(io::sink()),
+    };
+    Ok(placed.start(streams).map_err(io_failure("start ssh"))?.wait(|_| {}))
+}

@@ -1,0 +1,155 @@
+//! The waiting jobs of one submitting host, in `queue/HOST` below the job records.
+//!
+//! | File | Contents |
+//! | --- | --- |
+//! | `ID` | the [`Submission`] of a waiting job, deleted when the job starts |
+//! | `ID.stalled` | the same file, renamed while the job is stalled |
+//! | `ID.reason` | why it is stalled |
+//! | `runner` | the runner's process |
+//! | `logins/` | what is known about unattended logins |
+//!
+//! The queue only says which jobs to try. Their records decide whether they start.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, BufReader, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use nix::sys::signal::Signal;
+
+use super::submission::Submission;
+use crate::cli::exit::{Exit, Failure};
+use crate::launch::job::records::{HostProcess, Store};
+use crate::model::job::JobId;
+use crate::os::fs::atomic_file;
+
+/// Makes the runner read the queue again.
+pub(super) const WAKE_SIGNAL: Signal = Signal::SIGUSR1;
+
+const STALLED_SUFFIX: &str = ".stalled";
+const REASON_SUFFIX: &str = ".reason";
+const RUNNER_FILE: &str = "runner";
+
+#[derive(Clone, Debug)]
+pub(super) struct Queue(PathBuf);
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Listing {
+    pub waiting: BTreeSet<JobId>,
+    pub stalled: BTreeSet<JobId>,
+}
+
+impl Queue {
+    pub fn of_host(store: &Store, host: &str) -> Self {
+        Self(store.path().join("queue").join(host.replace('/', "_")))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Describes an error of an operation on this queue.
+    pub fn failure(&self, action: &str) -> impl Fn(io::Error) -> Failure {
+        move |error| {
+            let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+            let hint = if is_full { "free some disk space" } else { "" };
+            Failure::new(
+                Exit::Failed,
+                format_args!("cannot {action} the job queue {}: {error}", self.0.display()),
+                hint,
+            )
+        }
+    }
+
+    pub fn list(&self) -> io::Result<Listing> {
+        let mut listing = Listing::default();
+        let entries = match fs::read_dir(&self.0) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(listing),
+            entries => entries?,
+        };
+        for entry in entries {
+            let name = entry?.file_name();
+            let name = name.to_string_lossy();
+            match name.strip_suffix(STALLED_SUFFIX) {
+                Some(id) => listing.stalled.extend(id.parse::<JobId>()),
+                None => listing.waiting.extend(name.parse::<JobId>()),
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Saves a job durably. The runner ignores it until its record exists.
+    pub fn add(&self, submission: &Submission) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        let (path, bytes) = (self.file(submission.record.id, ""), submission.encode()?);
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        file.write_all(&bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;
+        // Some file systems cannot sync a directory.
+        let _ = File::open(&self.0).and_then(|dir| dir.sync_all());
+        Ok(())
+    }
+
+    /// Fails if nothing can be stored here, as on a full disk.
+    pub fn check_writable(&self) -> io::Result<()> {
+        let path = self.0.join("probe");
+        atomic_file::create_parent_dirs(&path)?;
+        atomic_file::replace_secret(&path, "\n", None)?;
+        let _ = fs::remove_file(path);
+        Ok(())
+    }
+
+    pub fn read(&self, id: JobId) -> io::Result<Submission> {
+        Submission::decode(BufReader::new(File::open(self.file(id, ""))?))
+    }
+
+    /// The file of a waiting job if `suffix` is empty.
+    pub fn file(&self, id: JobId, suffix: &str) -> PathBuf {
+        self.0.join(format!("{id}{suffix}"))
+    }
+
+    pub fn remove(&self, id: JobId) {
+        for suffix in ["", STALLED_SUFFIX, REASON_SUFFIX] {
+            let _ = fs::remove_file(self.file(id, suffix));
+        }
+    }
+
+    /// Sets a waiting job aside. On a full disk only the reason is lost.
+    pub fn stall(&self, id: JobId, reason: &str) {
+        let _ = atomic_file::write_unsynced(&self.file(id, REASON_SUFFIX), reason);
+        if fs::rename(self.file(id, ""), self.file(id, STALLED_SUFFIX)).is_err() {
+            let _ = fs::remove_file(self.file(id, REASON_SUFFIX));
+        }
+    }
+
+    pub fn stall_reason(&self, id: JobId) -> String {
+        fs::read_to_string(self.file(id, REASON_SUFFIX)).unwrap_or_else(|_| "the reason could not be saved".to_owned())
+    }
+
+    /// Makes a stalled job wait again.
+    pub fn requeue(&self, id: JobId) -> io::Result<()> {
+        fs::rename(self.file(id, STALLED_SUFFIX), self.file(id, ""))
+    }
+
+    /// The latest runner, which may have died.
+    pub fn runner(&self) -> Option<HostProcess> {
+        serde_json::from_slice(&fs::read(self.0.join(RUNNER_FILE)).ok()?).ok()
+    }
+
+    pub fn has_runner(&self) -> bool {
+        self.runner().is_some_and(|runner| runner.is_running() == Some(true))
+    }
+
+    pub fn set_runner(&self, runner: &HostProcess) -> io::Result<()> {
+        atomic_file::write_unsynced(&self.0.join(RUNNER_FILE), serde_json::to_vec(runner)?)
+    }
+
+    pub fn clear_runner(&self) {
+        let _ = fs::remove_file(self.0.join(RUNNER_FILE));
+    }
+
+    /// Returns false if no runner is alive on this host.
+    pub fn wake_runner(&self) -> bool {
+        self.runner().is_some_and(|runner| runner.signal(WAKE_SIGNAL))
+    }
+}

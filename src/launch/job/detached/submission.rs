@@ -1,0 +1,158 @@
+//! Everything that is needed to launch a job later, as its submitter would have.
+
+use std::ffi::OsString;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, SystemTime};
+use std::{env, fs};
+
+use serde::{Deserialize, Serialize};
+
+use crate::client::DaemonSelector;
+use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::frames::{self, ProcessSettings};
+use crate::launch::job::records::{JobRecord, Store};
+use crate::launch::ssh::handover::peermon_executable;
+use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
+use crate::model::job::JobRequest;
+use crate::os::process::background::{BACKGROUND_VAR, RESERVATION_VAR};
+
+/// The first byte of an encoded submission.
+const FORMAT_VERSION: u8 = 1;
+
+/// A job as it was submitted. It contains the environment, which may hold secrets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Submission {
+    /// The command line of `peermon run`.
+    pub arguments: Vec<OsString>,
+    pub(super) record: JobRecord,
+    pub(super) request: JobRequest,
+    pub(super) submitted: SystemTime,
+    /// `--wait`
+    pub(super) wait_limit: Option<Duration>,
+    /// Whether the submitter stays until the job has started. Such a job is not in the queue, and has no record until then.
+    pub(super) is_attended: bool,
+    pub(super) daemon: SavedDaemon,
+    pub(super) process: ProcessSettings,
+    pub(super) job_directory: OsString,
+    pub(super) current_directory: Option<OsString>,
+    store: OsString,
+    executable: OsString,
+    environment: Vec<(OsString, OsString)>,
+}
+
+/// A [`DaemonSelector`], in the syntax of its options.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum SavedDaemon {
+    Port(String),
+    Address(String),
+}
+
+impl SavedDaemon {
+    pub fn selector(&self) -> Option<DaemonSelector> {
+        match self {
+            Self::Port(port) => port.parse().ok().map(DaemonSelector::OfPort),
+            Self::Address(address) => address.parse().ok().map(DaemonSelector::At),
+        }
+    }
+}
+
+impl Submission {
+    /// Describes the job that this process was started to submit.
+    pub(super) fn capture(record: JobRecord, plan: &JobPlan, wait_limit: Option<Duration>, store: &Store) -> Self {
+        Self {
+            arguments: env::args_os().collect(),
+            record,
+            request: plan.request.clone(),
+            submitted: SystemTime::now(),
+            wait_limit,
+            is_attended: true,
+            daemon: match &plan.daemon {
+                DaemonSelector::OfPort(port) => SavedDaemon::Port(port.to_string()),
+                DaemonSelector::At(location) => SavedDaemon::Address(location.to_string()),
+            },
+            process: plan.context.process,
+            job_directory: plan.spec.directory.clone(),
+            current_directory: env::current_dir().ok().map(OsString::from),
+            store: store.path().into(),
+            executable: peermon_executable().unwrap_or_default().into(),
+            environment: env::vars_os().collect(),
+        }
+    }
+
+    /// Prepares the job for the queue. A forwarded agent is left out, so that no job works only until its user logs out.
+    pub(super) fn into_unattended(mut self) -> Self {
+        if SshAgentState::detect() == SshAgentState::Forwarded {
+            self.environment.retain(|(name, _)| name != AGENT_VAR);
+        }
+        Self { is_attended: false, ..self }
+    }
+
+    /// Uses `agent` if the submitter's own is gone, as after a reboot.
+    pub(super) fn replace_lost_agent(&mut self, agent: OsString) {
+        if !self.environment.iter().any(|(name, path)| name == AGENT_VAR && SshAgentState::is_listening(path)) {
+            self.environment.push((AGENT_VAR.into(), agent));
+        }
+    }
+
+    pub(super) fn store(&self) -> Store {
+        Store::at(PathBuf::from(&self.store))
+    }
+
+    /// Whether the launch process stays to coordinate the job's hosts.
+    pub(super) fn has_coordinator(&self) -> bool {
+        self.request.hosts > 1
+    }
+
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![FORMAT_VERSION];
+        frames::write(&mut bytes, self)?;
+        Ok(bytes)
+    }
+
+    pub(super) fn decode(mut reader: impl Read) -> io::Result<Self> {
+        let mut version = [0];
+        reader.read_exact(&mut version)?;
+        if version[0] != FORMAT_VERSION {
+            return Err(io::Error::other(format!("format {} is damaged or from a newer peermon", version[0])));
+        }
+        frames::read(reader)
+    }
+
+    /// The submitter's program, which is sure to understand its arguments, or else the running one.
+    pub(super) fn program(&self) -> &Path {
+        Path::new(if fs::exists(&self.executable).unwrap_or(false) {
+            &*self.executable
+        } else {
+            "/proc/self/exe".as_ref()
+        })
+    }
+
+    /// A command that runs [`Submission::program`] with the submitter's environment.
+    pub(super) fn command(&self) -> Command {
+        let mut command = Command::new(self.program());
+        command.env_clear().envs(self.environment.iter().cloned());
+        command
+    }
+
+    /// Turns `peermon` into the job's launch process. Closing the child's input stops it, unless the job has started.
+    pub(super) fn spawn_launch(&self, peermon: &mut Command) -> io::Result<Child> {
+        let bytes = self.encode()?;
+        peermon.args(["hold", "launch", &self.record.id.to_string()]).stdin(Stdio::piped());
+        let mut child = peermon.env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1").spawn()?;
+        // If this fails, the child has ended, which its parent notices.
+        let _ = child.stdin.as_mut().expect("stdin is piped").write_all(&bytes);
+        Ok(child)
+    }
+}
+
+/// The time since `submitted`, or zero if the clock has been set back.
+pub(super) fn age(submitted: SystemTime) -> Duration {
+    submitted.elapsed().unwrap_or_default()
+}
+
+/// The request with its current age.
+pub(super) fn aged_request(request: &JobRequest, submitted: SystemTime) -> JobRequest {
+    JobRequest { age_seconds: u32::try_from(age(submitted).as_secs()).unwrap_or(u32::MAX), ..request.clone() }
+}

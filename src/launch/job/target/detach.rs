@@ -1,0 +1,137 @@
+//! Lets a supervisor outlive its caller: it leaves the login, writes the job's log and records the job's end.
+
+use std::env;
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::Stdio;
+
+use nix::sys::signal::Signal;
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{AccessFlags, access, setsid};
+
+use super::channel::{self, send_to_caller};
+use crate::config::Environment;
+use crate::launch::job::frames::{
+    CANCEL_SIGNAL, EXIT_TIME_LIMIT, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage,
+};
+use crate::launch::job::paths;
+use crate::launch::job::records::{End, HostProcess, JobRecord, Progress, Start, Store};
+use crate::model::HostName;
+use crate::model::job::JobState;
+use crate::os::{clock, logind};
+
+/// Starts a supervisor that can survive the logout, and returns when it has detached or ended. The ssh session ends with this
+/// process.
+pub(crate) fn start_supervisor() -> io::Result<()> {
+    let Some(mut command) = logind::command_surviving_logout(&env::current_exe()?) else {
+        writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
+        return send_to_caller(&SupervisorMessage::Ended(JobEnd::KilledAtLogout));
+    };
+    let mut supervisor = command.args(["hold", "supervise"]).stderr(Stdio::piped()).spawn()?;
+    io::copy(&mut supervisor.stderr.take().expect("stderr is piped"), &mut io::stderr()).map(drop)
+}
+
+/// A job that this supervisor owns once the caller has permitted its start.
+pub(super) struct DetachedJob {
+    record: JobRecord,
+    start: Start,
+    callers_store: Store,
+    /// The store that has the record, once it is known.
+    store: Option<Store>,
+}
+
+impl DetachedJob {
+    /// Leaves the login's session, opens the log, and tells the caller which process will own the job.
+    pub fn prepare(spec: &JobSpec, record: &JobRecord, host: &HostName, callers_store: &Path) -> Result<Self, JobEnd> {
+        let failed = |error: io::Error| JobEnd::SetupFailed(format!("cannot detach the job: {error}"));
+        setsid().map_err(|error| failed(error.into()))?;
+        if let Some(settings) = spec.process {
+            umask(Mode::from_bits_truncate(settings.umask));
+        }
+        paths::check_directory(spec)?;
+        channel::set_log(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
+        let owner = HostProcess::this_process().map_err(failed)?;
+        let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
+        let start = Start { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };
+        Ok(Self { record: record.clone(), start, callers_store: Store::at(callers_store.to_owned()), store: None })
+    }
+
+    /// Lets the caller go, now that the command has started.
+    pub fn take_over(&mut self) {
+        // First, so that nobody who sees the job running finds no record here.
+        if let Err(error) = self.find_store() {
+            channel::warn(&format!("cannot write the job's record: {error}"));
+        }
+        channel::detach();
+    }
+
+    /// Records the end of a job whose command could not be started, unless the caller may still try elsewhere.
+    pub fn record_failed_start(self, end: &JobEnd, signal: Option<Signal>) {
+        let is_own = |progress| matches!(progress, Progress::Started(start) if start.owner == self.start.owner);
+        if channel::is_start_permitted() || self.callers_store.progress(self.record.id).is_ok_and(is_own) {
+            self.record_end(end, signal);
+        }
+    }
+
+    /// `signal` is the first that the supervisor itself received.
+    pub fn record_end(mut self, end: &JobEnd, signal: Option<Signal>) {
+        let mut end = self.describe_end(end, signal);
+        if let (Some(message), None) = (&end.message, &self.store) {
+            channel::write_notice_to_log(message);
+        }
+        if let Some(error) = channel::log_error() {
+            let earlier = end.message.map_or_else(String::new, |message| message + "; ");
+            end.message = Some(format!("{earlier}the log is incomplete: {error}"));
+        }
+        if let Err(error) = self.find_store().and_then(|store| store.end(self.record.id, &end)) {
+            let code = end.exit_code.map_or_else(String::new, |code| format!(", exit status {code}"));
+            channel::write_notice_to_log(&format!("cannot record the job's end ({}{code}): {error}", end.state.name()));
+        }
+    }
+
+    /// The caller's store if it is shared, and otherwise this host's, which gets a copy of the record.
+    fn find_store(&mut self) -> io::Result<Store> {
+        if let Some(store) = &self.store {
+            return Ok(store.clone());
+        }
+        let has_record = |store: &Store| access(&store.dir(self.record.id), AccessFlags::W_OK).is_ok();
+        let store = if has_record(&self.callers_store) {
+            self.callers_store.clone()
+        } else {
+            let own = Store::open(&Environment::of_process())?;
+            if !has_record(&own) {
+                own.create(&self.record, Some(&self.start))?;
+                own.prune();
+            }
+            own
+        };
+        Ok(self.store.insert(store).clone())
+    }
+
+    fn describe_end(&self, end: &JobEnd, signal: Option<Signal>) -> End {
+        let program = self.record.command.first().map_or("", String::as_str);
+        let (code, message) = match end {
+            JobEnd::Exited(code) => (*code, None),
+            JobEnd::Signalled(number) => {
+                let name =
+                    Signal::try_from(*number).map_or_else(|_| format!("signal {number}"), |name| name.to_string());
+                (number.saturating_add(128), Some(format!("{program} was killed by {name}")))
+            }
+            JobEnd::TimeLimit => return End::now(JobState::Timeout, Some(EXIT_TIME_LIMIT), None),
+            JobEnd::NotFound => (127, Some(format!("{program}: command not found"))),
+            JobEnd::NotExecutable(reason) => (126, Some(format!("cannot execute {program}: {reason}"))),
+            JobEnd::NoDirectory(reason) | JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason) => {
+                (125, Some(reason.clone()))
+            }
+            JobEnd::Declined(_) | JobEnd::KilledAtLogout => (125, None),
+        };
+        match signal {
+            Some(CANCEL_SIGNAL) => End::now(JobState::Cancelled, Some(code), None),
+            Some(signal) => {
+                let message = format!("its supervisor received {signal}, as it does when the host shuts down");
+                End::now(JobState::Lost, None, Some(message))
+            }
+            None => End::now(if code == 0 { JobState::Done } else { JobState::Failed }, Some(code), message),
+        }
+    }
+}
