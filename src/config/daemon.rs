@@ -9,8 +9,8 @@ use super::file::{FileSettings, SettingsFileError};
 use super::lines::FileWarning;
 use super::paths::{DaemonPaths, DaemonScope, Environment};
 use super::sense::{ConsoleSetting, EnabledChecks, HistoryHours};
-use super::values::{Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Port, ValueError};
-use crate::facts::ConsolePolicy;
+use super::values::{Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Port, TimeLimit, ValueError};
+use crate::facts::{ConsolePolicy, SchedulingPolicy};
 use crate::model::{HostName, Label};
 
 /// A file that a daemon reads.
@@ -86,6 +86,8 @@ pub struct DaemonSettings {
     pub labels: Vec<Label>,
     /// What is published about logged-in users.
     pub user_sharing: UserSharingSettings,
+    /// The limits on jobs.
+    pub scheduling: SchedulingPolicy,
     /// The directories whose free space is published, by name.
     pub monitored_dirs: Vec<(Arc<str>, PathBuf)>,
     /// The history retention in hours.
@@ -216,6 +218,10 @@ impl DaemonConfigSources {
                 share_count: host.share_presence.unwrap_or(true),
                 share_names: host.share_users.unwrap_or(false),
                 console: host.console.map(|ConsoleSetting(policy)| policy).unwrap_or_default(),
+            },
+            scheduling: SchedulingPolicy {
+                max_gpus_per_user: host.max_gpus_per_user.map(|Count(gpus)| u8::try_from(gpus).unwrap_or(u8::MAX)),
+                max_job_time_seconds: host.max_job_time.map(|TimeLimit(seconds)| seconds),
             },
             history_hours: history.hours.map_or(HistoryHours::MAX, |HistoryHours(hours)| hours),
             history_records_users: history.people.unwrap_or(false),

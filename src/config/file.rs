@@ -16,8 +16,8 @@ use super::policy_name::PolicyName;
 use super::pools::Pools;
 use super::sense::{ConsoleSetting, HistorySettings, Sense};
 use super::values::{
-    CostDelta, Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Percent, Port, Seconds, Ttl,
-    WaitTime, deserialize_host_lists, deserialize_lenient_size, deserialize_parsed, deserialize_parsed_list,
+    CostDelta, Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Percent, Port, Seconds, TimeLimit,
+    Ttl, WaitTime, deserialize_host_lists, deserialize_lenient_size, deserialize_parsed, deserialize_parsed_list,
 };
 use crate::model::parse::{excerpt, size};
 use crate::model::{HostName, Label};
@@ -103,6 +103,12 @@ table! {
         share_presence: bool,
         /// Whether user names are published.
         share_users: bool,
+        /// The most GPUs that one user can reserve on this host.
+        #[serde(deserialize_with = "deserialize_parsed")]
+        max_gpus_per_user: Count,
+        /// The longest time for which a job may run on this host.
+        #[serde(deserialize_with = "deserialize_parsed")]
+        max_job_time: TimeLimit,
     }
 }
 
@@ -435,6 +441,8 @@ mod tests {
             console = "exclude"
             share_presence = false
             share_users = true
+            max_gpus_per_user = 2
+            max_job_time = "2d"
             [sense]
             paths.scratch = "/scratch"
             gpu_idle_memory = 5

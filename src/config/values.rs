@@ -218,6 +218,22 @@ impl FromStr for WaitTime {
     }
 }
 
+/// A limit on a job's time, in seconds. It needs a unit, because Slurm reads a bare number as minutes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TimeLimit(pub u32);
+
+impl FromStr for TimeLimit {
+    type Err = ValueError;
+
+    fn from_str(text: &str) -> Result<Self, ValueError> {
+        let limit = duration::parse(text).ok().filter(|limit| parse::number(text).is_none() && limit.as_secs() > 0);
+        match limit.and_then(|limit| u32::try_from(limit.as_millis().div_ceil(1000)).ok()) {
+            Some(seconds) => Ok(Self(seconds)),
+            None => invalid_value(text, "a time limit with a unit, of at least a second (such as 90m, 8h or 2d)"),
+        }
+    }
+}
+
 /// A difference of cost, zero or more.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct CostDelta(pub f64);

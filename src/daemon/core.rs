@@ -23,7 +23,7 @@ use super::net::transport::Transport;
 use super::notify;
 use super::placements::RecentPlacements;
 use super::reload::ReloadState;
-use super::reservations::ReservationService;
+use super::reservations::{self, ReservationService};
 use super::sensors::Sensors;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
@@ -118,14 +118,7 @@ impl CoreThread {
                 match command {
                     CoreCommand::ReloadFinished(result) => self.finish_reload(&mut housekeeping, result),
                     CoreCommand::ExternalFacts(source, facts) => self.record_external_facts(source, &facts),
-                    CoreCommand::Reservation(call) => {
-                        let user_settings = &self.settings.user_sharing;
-                        self.reservations.handle_call(
-                            &mut self.transport,
-                            call,
-                            user_settings.share_count && user_settings.share_names,
-                        );
-                    }
+                    CoreCommand::Reservation(call) => self.reservations.handle_call(&mut self.transport, call),
                     CoreCommand::Drained(drain_record) => {
                         self.drain_record = drain_record;
                         self.transport.handle_input(NodeInput::LocalStateChanged);
@@ -188,17 +181,19 @@ impl CoreThread {
     fn poll_sensors(&mut self) {
         while std::mem::take(&mut self.transport.is_sample_due) {
             match self.sensors.take_initial_sample() {
-                Some(sample) => {
-                    let sample = self.apply_configured_overrides(sample);
-                    self.transport.publish_local_sample(&sample);
-                }
+                Some(sample) => self.publish_sample(sample),
                 None => self.sensors.request_sample(),
             }
         }
         if let Some(sample) = self.sensors.take_sample(clock::now()) {
-            let sample = self.apply_configured_overrides(sample);
-            self.transport.publish_local_sample(&sample);
+            self.publish_sample(sample);
         }
+    }
+
+    fn publish_sample(&mut self, sample: HostFacts) {
+        let sample = self.apply_configured_overrides(sample);
+        reservations::update_ledger(&mut self.transport, &self.settings, &sample);
+        self.transport.publish_local_sample(&sample);
     }
 
     /// Stores an external sensor's facts. The ledger sees a GPU sample at once, without waiting for the next report.
@@ -391,6 +386,7 @@ impl CoreThread {
             facts::may_drain_local_host(member.node().id(), &member.hosts(now))
         });
         self.recent_placements.add_to_facts(now, &mut sample);
+        self.settings.scheduling.add_to_facts(&mut sample);
         let omitted_fact_count = sample.trim_metadata(self.address_tracker.metadata_bytes_available());
         if std::mem::replace(&mut self.omitted_fact_count, omitted_fact_count) < omitted_fact_count {
             warn!("host metadata is too large, so {omitted_fact_count} facts are omitted; use fewer or shorter labels");
@@ -442,6 +438,9 @@ impl CoreThread {
         let hosts_lacking_key = self.transport.membership.node().summary(clock::now()).members_without_preferred_key;
         if hosts_lacking_key > 0 {
             info!("{hosts_lacking_key} hosts do not have this host's first key yet");
+        }
+        if self.settings.scheduling != settings.scheduling {
+            self.transport.handle_input(NodeInput::LocalStateChanged);
         }
         self.settings = settings;
         self.update_host_name();

@@ -13,14 +13,19 @@ use super::command::{CoreCommand, ReservationCall, ReservationOperation};
 use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
-use crate::model::job::{AnswerDetails, WAITING_JOBS_PER_USER_MAX};
-use crate::model::reservation::{HoldReservationAnswer, QueueReply, QueueRequest, SubscriptionTopic};
+use crate::config::DaemonSettings;
+use crate::facts::{HostFacts, QueueState, SchedulingPolicy};
+use crate::model::job::{HeldJob, WAITING_JOBS_PER_USER_MAX};
+use crate::model::reservation::{
+    HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest, SubscriptionTopic,
+};
 use crate::model::{NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::process::processes;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
 use crate::scheduler::reservation::endpoint::ReservationEndpoint;
-use crate::scheduler::reservation::ledger::ReservationOwner;
+use crate::scheduler::reservation::forwarder::OutgoingClaim;
+use crate::scheduler::reservation::ledger::{HostLimits, HostSample, ReservationOwner};
 use crate::scheduler::reservation::local_queue::{QueueClient, QueueFull, QueueTime};
 use crate::wire::client::Reply;
 use user_names::UserNames;
@@ -90,8 +95,8 @@ impl ReservationServiceHandle {
 pub(super) struct ReservationService {
     events: WakingSender<SubscriptionTopic>,
     names: UserNames,
-    /// The reserved GPUs in the last report, those of them that had a user name, and the number of waiters.
-    last_reported_state: ((u32, u32), usize),
+    /// The reserved GPUs in the last report, those of them that had a user name, and the rest of the ledger's state.
+    last_reported_state: ((u32, u32), QueueState),
     next_idle_tick: Timestamp,
     next_queue_tick: Timestamp,
     next_report: Timestamp,
@@ -100,19 +105,18 @@ pub(super) struct ReservationService {
 
 impl ReservationService {
     /// Answers a client.
-    pub fn handle_call(&mut self, transport: &mut Transport, call: ReservationCall, shares_user_names: bool) {
+    pub fn handle_call(&mut self, transport: &mut Transport, call: ReservationCall) {
         let (now, local_id, UserId(uid)) = (clock::now(), transport.membership.node().id(), call.client.user);
         let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_identified());
         let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
             ReservationOperation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
-            // A running job is not checked, because the host's id changes with its address.
-            ReservationOperation::Hold(hold) if hold.host != local_id && hold.running_on == 0 => {
-                Reply::Held(HoldReservationAnswer::WrongDaemon)
-            }
-            ReservationOperation::Hold(hold) => {
-                let name = shares_user_names.then(|| self.names.get(uid)).flatten();
-                Reply::Held(endpoint.ledger.hold(now, hold, ReservationOwner { uid, pid, name }))
-            }
+            ReservationOperation::Hold(hold) => Reply::Held(answer_holder(
+                endpoint,
+                local_id,
+                hold,
+                ReservationOwner { uid, pid, name: self.names.get(uid) },
+                None,
+            )),
             ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
             ReservationOperation::Subscribe(SubscriptionTopic::Queue(token)) => {
                 endpoint.queue.record_activity(queue_time(), QueueClient { uid, token, pid });
@@ -153,14 +157,20 @@ impl ReservationService {
             QueueRequest::Wait(token, job, status) => Some(
                 endpoint.queue.report_waiting(time, client(token), job, status).map_or_else(full, QueueReply::Position),
             ),
-            QueueRequest::Claim(host, claim, ..) => Some(QueueReply::Claimed(
-                endpoint.claim(time.now, local_id, host, claim, pid),
-                AnswerDetails::default(),
-            )),
-            QueueRequest::Hold(hold, _) => Some(QueueReply::Held(
-                endpoint.ledger.hold(time.now, hold, ReservationOwner { uid, pid, name: None }),
-                None,
-            )),
+            QueueRequest::Claim(host, claim, job, intent) => {
+                // The client repeats the claim until it gets an answer.
+                let answer = self.names.get_or_number(time.now, uid).and_then(|user| {
+                    let details = Some(endpoint.queue.claim_details(time, uid, user, &job, intent));
+                    endpoint.forward_claim(time.now, local_id, &OutgoingClaim { host, claim, details }, pid)
+                });
+                let (answer, details) = answer.unzip();
+                Some(QueueReply::Claimed(answer, details.unwrap_or_default()))
+            }
+            QueueRequest::Hold(hold, job) => {
+                let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
+                let answer = answer_holder(endpoint, local_id, hold, owner, Some(job));
+                Some(QueueReply::Held(answer, endpoint.ledger.limits().max_job_time_seconds))
+            }
         };
         endpoint.queue.resolve_names(|uid| self.names.get(uid));
         reply.map_or(Reply::Ack, Reply::Queue)
@@ -197,7 +207,7 @@ impl ReservationService {
                 (all_devices | devices, if user.is_some() { named_devices | devices } else { named_devices })
             },
         );
-        let state = (state, transport.membership.reservations().ledger.waiting_count());
+        let state = (state, transport.membership.queue_state());
         self.is_report_due |= std::mem::replace(&mut self.last_reported_state, state) != state;
         if self.is_report_due && self.next_report <= now {
             (self.is_report_due, self.next_report) = (false, now.after(REPORT_INTERVAL_MIN));
@@ -215,6 +225,39 @@ impl ReservationService {
             .chain((!transport.membership.reservations().queue.is_idle()).then_some(self.next_queue_tick))
             .chain(self.is_report_due.then_some(self.next_report))
             .min()
+    }
+}
+
+/// Gives the ledger the current settings and a new sample of this host's CPUs and memory.
+pub(super) fn update_ledger(transport: &mut Transport, settings: &DaemonSettings, sample: &HostFacts) {
+    let SchedulingPolicy { max_gpus_per_user, max_job_time_seconds } = settings.scheduling;
+    let host_sample = HostSample {
+        cores: u16::try_from(sample.cores.unwrap_or(0)).unwrap_or(u16::MAX),
+        load: f64::from(sample.load.load1_hundredths.unwrap_or(0)) / 100.0,
+        memory_total_mib: sample.memory_total_mib.unwrap_or(0),
+        memory_available_mib: sample.load.memory_available_mib.unwrap_or(0),
+    };
+    let now = clock::now();
+    transport.membership.update_reservations(now, |ReservationEndpoint { ledger, .. }| {
+        ledger.set_limits(HostLimits { max_gpus_per_user, max_job_time_seconds });
+        ledger.set_shares_user_names(settings.user_sharing.share_count && settings.user_sharing.share_names);
+        ledger.record_host_sample(now, host_sample);
+    });
+}
+
+/// An older holder describes no `job`.
+fn answer_holder(
+    endpoint: &mut ReservationEndpoint,
+    local_id: NodeId,
+    hold: HoldReservationRequest,
+    owner: ReservationOwner,
+    job: Option<HeldJob>,
+) -> HoldReservationAnswer {
+    match job {
+        // A running job is not checked, because the host's id changes with its address.
+        _ if hold.host != local_id && hold.running_on == 0 => HoldReservationAnswer::WrongDaemon,
+        Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
+        None => endpoint.ledger.hold(clock::now(), hold, owner),
     }
 }
 

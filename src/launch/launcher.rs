@@ -94,8 +94,14 @@ impl<'a> Launcher<'a> {
         mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
         let (query, mut placed_on) = (self.query.clone(), None);
+        if matches!(self.selection, HostSelection::Named(_) | HostSelection::Last) {
+            reserver.use_unique_shape();
+        }
         let (connections, mut reply) =
             reserver.retry_until_hosts_acquired(&query, self.console, |reserver, round| {
+                if round.ranking.eligible.iter().any(|ranked| self.exclusions.has_failed(ranked.host.id)) {
+                    reserver.note_avoided_host();
+                }
                 self.adjust_ranking(&mut round.ranking, reserver.is_first_round());
                 narrow(&mut round.ranking)?;
                 let place = || burst::place_on_best_host(&query, &mut round.ranking);
@@ -105,6 +111,7 @@ impl<'a> Launcher<'a> {
                     count => self.connect_to_many_hosts(count, reserver, round),
                 }
             })?;
+        connections.iter().for_each(|connection| reserver.warn_if_older(&connection.host, self.console));
         if self.adds_pending_load && placed_on != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }

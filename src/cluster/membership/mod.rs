@@ -25,7 +25,7 @@ use std::time::Duration;
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{Event, Identity, Node, NodeInput, NodeOutput, Settings};
 use crate::cluster::session::{DecryptedDatagram, EncryptedDatagrams, Keyring, RejectReason, Session};
-use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts};
+use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts, QueueState};
 use crate::model::{
     BackfillMessage, Body, Claim, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId,
     Timestamp,
@@ -271,6 +271,7 @@ impl Membership {
         if self.node.advertises_isolation() {
             facts::mark_isolated(&mut facts);
         }
+        self.queue_state().add_to_facts(&mut facts);
         let ledger = &self.reservations.ledger;
         let reserved = ledger.reservations().map(|(gpus, since, user)| GpuReservation {
             gpus,
@@ -287,6 +288,21 @@ impl Membership {
             HostFacts { refuses_new_jobs: last_sample.not_offered, ..published }
         });
         self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published.unwrap_or_default())));
+    }
+
+    /// What this host reports about its queue and its reserved amounts.
+    #[must_use]
+    pub fn queue_state(&self) -> QueueState {
+        let ledger = &self.reservations.ledger;
+        let (reserved, set_aside) = (ledger.reserved_resources(), ledger.set_aside_resources());
+        QueueState {
+            waiting: u32::try_from(ledger.waiting_count()).unwrap_or(u32::MAX),
+            set_aside_gpus: ledger.set_aside_gpus(),
+            reserved_cpus: reserved.cpus.into(),
+            reserved_memory_mib: reserved.memory_mib,
+            set_aside_cpus: set_aside.cpus.into(),
+            set_aside_memory_mib: set_aside.memory_mib,
+        }
     }
 
     /// Records a sample from the GPU sensor. Unlike [`Membership::publish_metrics`], it must not be given a cached one.
@@ -331,17 +347,14 @@ impl Membership {
         message: &Message,
     ) {
         match (sender, message) {
-            (Some(sender_id), Message::Claim(claim)) => {
-                let answer =
-                    self.update_reservations(now, |endpoint| endpoint.ledger.answer_claim(now, sender_id, *claim));
-                let message = Message::Claimed { request: claim.request, answer };
-                self.queue.push_back(QueuedAction::Output(
-                    local_address,
-                    NodeOutput::Send { to: Destination::Member(sender_id), message },
-                ));
-            }
-            (Some(sender_id), Message::Claimed { request, answer }) => {
-                self.reservations.receive_answer(sender_id, *request, *answer);
+            (
+                Some(sender_id),
+                Message::Claim(_) | Message::Claimed { .. } | Message::DetailedClaims(_) | Message::DetailedAnswers(_),
+            ) => {
+                let reply = self.update_reservations(now, |endpoint| endpoint.receive_message(now, sender_id, message));
+                let to = Destination::Member(sender_id);
+                self.queue
+                    .extend(reply.map(|message| QueuedAction::Output(local_address, NodeOutput::Send { to, message })));
             }
             (Some(sender_id), Message::Past(backfill)) => {
                 self.queue.push_back(QueuedAction::Backfill(sender_id, backfill.clone()))

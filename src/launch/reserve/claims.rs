@@ -3,10 +3,14 @@
 use std::thread;
 use std::time::Duration;
 
+use super::suitability::is_older;
 use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::fold::fold_host_names;
 use crate::client::{Client, HostTable};
+use crate::facts::QueueState;
+use crate::model::job::{AnswerDetails, Resources, WaitReason};
 use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, ClaimAnswer, HostView, NodeId};
 use crate::os::clock;
@@ -18,10 +22,17 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(32);
 
 impl ReservationRequester {
-    /// Orders the eligible hosts for asking: all that seem to have free GPUs, then a shortlist of the busy ones.
+    /// Orders the eligible hosts for asking: all that seem to have room, then a shortlist of the busy ones.
     pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
-        let seems_free =
-            |host: &&HostView| self.gpus.as_ref().is_none_or(|request| request.is_satisfiable_on(host) == Some(true));
+        let seems_free = |host: &&HostView| {
+            let (reserved, wanted) = (QueueState::from_host(host), self.job.resources);
+            let fits = |wanted: u32, reserved: u32, total: Option<u32>| {
+                wanted == 0 || total >= Some(wanted.saturating_add(reserved))
+            };
+            self.gpus.as_ref().is_none_or(|request| request.is_satisfiable_on(host) == Some(true))
+                && fits(wanted.cpus.into(), reserved.reserved_cpus, host.cores)
+                && fits(wanted.memory_mib, reserved.reserved_memory_mib, host.memory_total_mib)
+        };
         let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(seems_free);
         let shortlist = self.waiter.choose_hosts_to_queue_at(busy.iter().map(|host| host.id).collect());
         hosts.extend(busy.into_iter().filter(|host| shortlist.contains(&host.id)));
@@ -39,13 +50,15 @@ impl ReservationRequester {
             .gpus
             .as_ref()
             .map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().matching_gpu_mask(host));
-        let (claim, mut poll_interval) =
-            (self.waiter.build_claim(clock::now(), host.id, matching_slot_mask), POLL_INTERVAL_MIN);
+        let (claim, mut poll_interval) = (self.build_claim(host, matching_slot_mask), POLL_INTERVAL_MIN);
         loop {
-            let answer = self.send_claim(client, host.id, claim);
+            let (answer, details) = self.send_claim(client, host.id, claim).unzip();
+            if let Some(details) = details.flatten() {
+                self.waiter.record_answer_details(clock::now(), host.id, details);
+            }
             match self.waiter.interpret_answer(clock::now(), host.id, answer) {
-                Some(ClaimOutcome::Granted(devices)) => {
-                    return Some(GrantedReservation { claim, gpu_mask: devices, resources: self.job.resources });
+                Some(ClaimOutcome::Granted(gpu_mask)) => {
+                    return Some(GrantedReservation { claim, gpu_mask, resources: self.resources_granted_by(host.id) });
                 }
                 Some(ClaimOutcome::Unreserved) => return self.grant_without_reservation(host, claim, console),
                 Some(ClaimOutcome::Blocked(_)) => return None,
@@ -80,13 +93,22 @@ impl ReservationRequester {
         if let Some(error) = &self.connection_error {
             return Failure::new(Exit::NoEligibleHost, format_args!("cannot reserve: {error}"), "try again");
         }
-        let name = |id| table.hosts.iter().find(|host| host.id == id).map_or("a host", |host| host.name.as_str());
-        let (reserved_message, hint) = match (&self.gpus, self.wait_limit) {
-            (None, _) => ("all matching hosts are reserved", ""),
-            (Some(_), WaitLimit::None) => {
-                ("all matching GPUs are reserved or busy", "use --wait to queue; 'peermon gpus' lists reservations")
+        let name = |id| host_name(table, id);
+        let reserved_message = match (self.waiter.wait_reason(), &self.gpus) {
+            (Some(WaitReason::Cpus), _) => "too few CPUs are free on the matching hosts",
+            (Some(WaitReason::Memory), _) => "too little memory is free on the matching hosts",
+            (Some(WaitReason::UserLimit), _) => "max_gpus_per_user allows you no more GPUs at present",
+            (Some(WaitReason::SetAside), Some(_)) => {
+                "all matching GPUs are reserved or busy, or set aside for another job"
             }
-            (Some(_), _) => ("all matching GPUs are reserved or busy", "'peermon gpus' lists reservations"),
+            (Some(WaitReason::SetAside), None) => "all matching hosts are reserved, or set aside for another job",
+            (_, Some(_)) => "all matching GPUs are reserved or busy",
+            (_, None) => "all matching hosts are reserved",
+        };
+        let hint = match (&self.gpus, self.wait_limit) {
+            (None, _) => "'peermon jobs --all' lists the jobs",
+            (Some(_), WaitLimit::None) => "use --wait to queue; 'peermon gpus' lists reservations",
+            (Some(_), _) => "'peermon gpus' lists reservations",
         };
         let doctor_hint = "run 'peermon doctor' on that host";
         let (message, hint) = match self.waiter.most_promising_host() {
@@ -95,7 +117,10 @@ impl ReservationRequester {
                 (format!("{} does not answer reservation requests", name(id)), doctor_hint)
             }
             Some((BlockReason::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
-                (format!("{reserved_message} (queue position {} on {})", ahead + 1, name(id)), hint)
+                let collecting = fold_host_names(self.waiter.set_aside_hosts().map(name));
+                let note =
+                    if collecting.is_empty() { collecting } else { format!("; collecting resources on {collecting}") };
+                (format!("{reserved_message} (queue position {} on {}){note}", ahead + 1, name(id)), hint)
             }
             Some((BlockReason::Queued(_), _)) | None => (reserved_message.to_owned(), hint),
         };
@@ -105,7 +130,7 @@ impl ReservationRequester {
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.
     ///
     /// They could still take a part each in every round. Under contention they therefore ask in the same order, and stop
-    /// as soon as the remaining hosts are too few.
+    /// as soon as the remaining hosts are too few. A round of probes reaches every host.
     pub fn reserve_enough_hosts_or_none(
         &mut self,
         HostSelectionRound { client, table, ranking, .. }: &mut HostSelectionRound<'_>,
@@ -123,7 +148,10 @@ impl ReservationRequester {
         while let [next, rest @ ..] = remaining {
             remaining = rest;
             let Some(grant) = self.request_reservation(client, next.host, console) else {
-                if self.got_too_few_hosts && !has_enough_hosts(&[&reserved[..], remaining].concat()) {
+                if self.got_too_few_hosts
+                    && !self.waiter.is_probing()
+                    && !has_enough_hosts(&[&reserved[..], remaining].concat())
+                {
                     break;
                 }
                 continue;
@@ -135,23 +163,56 @@ impl ReservationRequester {
                 return Ok(grants);
             }
         }
-        if !reserved.is_empty() {
-            self.got_too_few_hosts = true;
-            self.waiter.extend_answer_timeout();
+        self.got_too_few_hosts |= !reserved.is_empty();
+        for (host, claim) in self.waiter.return_partial_grants() {
+            self.send_claim(client, host, claim);
         }
-        let is_unused = |host| reserved.iter().chain(remaining).any(|ranked| ranked.host.id == host);
-        self.release_keeping_queue_position(client, is_unused);
+        let collecting: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
+        let was_skipped = |host| remaining.iter().any(|ranked| ranked.host.id == host) && !collecting.contains(&host);
+        self.release_keeping_queue_position(client, was_skipped);
         Err(self.refusal_error(table))
     }
 
-    pub(super) fn send_claim(&mut self, client: &mut Client, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
-        match &self.connection_error {
+    /// Returns the next claim for `host`, and decides whether it and its cancellation carry details.
+    pub(super) fn build_claim(&mut self, host: &HostView, acceptable_gpus: u32) -> Claim {
+        if self.has_local_queue && !is_older(host) {
+            self.detailed_hosts.insert(host.id);
+        } else {
+            self.detailed_hosts.remove(&host.id);
+        }
+        self.waiter.build_claim(clock::now(), host.id, acceptable_gpus)
+    }
+
+    pub(super) fn send_claim(
+        &mut self,
+        client: &mut Client,
+        host: NodeId,
+        claim: Claim,
+    ) -> Option<(ClaimAnswer, Option<AnswerDetails>)> {
+        let has_details = self.detailed_hosts.contains(&host);
+        if let Some(error) = &self.connection_error {
             // The first release has no reservations at all.
-            Some(error) => error.is_from_older_daemon().then_some(ClaimAnswer::Open),
-            None => client.claim(host, claim).unwrap_or_else(|error| {
-                self.connection_error = Some(error);
-                self.send_claim(client, host, claim)
-            }),
+            return (error.is_from_older_daemon() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
+        }
+        let result = if has_details {
+            let answer = client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
+            answer.map(|answer| answer.map(|(answer, details)| (answer, Some(details))))
+        } else {
+            client.claim(host, claim).map(|answer| answer.map(|answer| (answer, None)))
+        };
+        result.unwrap_or_else(|error| {
+            self.connection_error = Some(error);
+            self.send_claim(client, host, claim)
+        })
+    }
+
+    /// A claim without details reserves only GPUs.
+    fn resources_granted_by(&self, host: NodeId) -> Resources {
+        let resources = self.job.resources;
+        if self.detailed_hosts.contains(&host) {
+            resources
+        } else {
+            Resources { gpus: resources.gpus, ..Resources::default() }
         }
     }
 
@@ -168,6 +229,14 @@ impl ReservationRequester {
         }
         console
             .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
-        Some(GrantedReservation { claim, gpu_mask: devices.unwrap_or(0), resources: self.job.resources })
+        Some(GrantedReservation {
+            claim,
+            gpu_mask: devices.unwrap_or(0),
+            resources: self.resources_granted_by(host.id),
+        })
     }
+}
+
+pub(super) fn host_name(table: &HostTable, id: NodeId) -> &str {
+    table.hosts.iter().find(|host| host.id == id).map_or("a host", |host| host.name.as_str())
 }

@@ -23,6 +23,11 @@ impl ReservationRequester {
         self.gpus.as_ref().map_or(Some(true), |request| request.clone().including_busy().is_satisfiable_on(host))
     }
 
+    /// Whether `host` could run the job once it is idle, unless one of its limits forbids that.
+    pub(super) fn could_serve(&self, query: &HostQuery, table: &HostTable, host: &HostView) -> bool {
+        !host.collector && query.could_become_eligible(host, table) && self.has_requested_gpus(host) == Some(true)
+    }
+
     /// Fails or warns, once, if no known host could ever satisfy the request.
     pub(super) fn check_request_is_feasible(
         &mut self,
@@ -30,6 +35,7 @@ impl ReservationRequester {
         table: &HostTable,
         console: &Console,
     ) -> Result<(), Failure> {
+        self.check_local_daemon(table)?;
         if self.is_feasibility_known
             || self.gpus.is_none() && !matches!(self.purpose, ReservationPurpose::Job | ReservationPurpose::Worker)
         {
@@ -37,7 +43,8 @@ impl ReservationRequester {
         }
         let candidate_hosts =
             || table.hosts.iter().filter(|host| !host.collector && query.could_become_eligible(host, table));
-        let capable_count = candidate_hosts().filter(|host| self.has_requested_gpus(host) == Some(true)).count();
+        let matching_hosts: Vec<_> = table.hosts.iter().filter(|host| self.could_serve(query, table, host)).collect();
+        let capable_count = matching_hosts.iter().filter(|host| self.exceeded_limit(host).is_none()).count();
         self.is_feasibility_known = capable_count >= self.host_count;
         let will_wait = self.wait_limit != WaitLimit::None;
         let awaits_gpu_metrics = self.gpus.is_some()
@@ -47,6 +54,16 @@ impl ReservationRequester {
             || will_wait && (table.up_seconds < HOST_DISCOVERY_GRACE_SECONDS || awaits_gpu_metrics)
         {
             return Ok(());
+        }
+        if matching_hosts.len() >= self.host_count
+            && let Some(limits) = self.describe_exceeded_limits(matching_hosts.into_iter())
+        {
+            let subject = if capable_count == 0 { "no host accepts" } else { "too few hosts accept" };
+            return Err(Failure::new(
+                Exit::NoEligibleHost,
+                format_args!("{subject} this request: {limits}"),
+                "ask for less",
+            ));
         }
         self.is_feasibility_known = true;
         let (message, hint) = match self.gpus.as_ref().filter(|_| candidate_hosts().next().is_some()) {

@@ -1,11 +1,15 @@
 //! The reservation loop of `run`, `workers`, `smarterSSH` and `--wait`.
 //!
-//! [`ReservationRequester::retry_until_hosts_acquired`] repeats a [`HostSelectionRound`] until it succeeds: it fetches and ranks the hosts, lets the caller claim some,
-//! reports progress and sleeps. `claims` talks to the hosts, and `feasibility` rejects a request that can never succeed.
+//! [`ReservationRequester::retry_until_hosts_acquired`] repeats a [`HostSelectionRound`] until it succeeds: it fetches and
+//! ranks the hosts, lets the caller claim some, reports progress and sleeps. `turns` waits in the local queue, `claims` talks
+//! to the hosts, `suitability` applies their limits, and `feasibility` rejects a request that can never succeed.
 
 mod claims;
 mod feasibility;
+mod suitability;
+mod turns;
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::thread;
 use std::time::Duration;
@@ -17,9 +21,9 @@ use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError, HostTable};
 use crate::config::values::WaitTime;
 use crate::facts::GpuRequest;
-use crate::model::job::{JobId, JobRequest, Resources};
+use crate::model::job::{JobId, JobRequest, Resources, WaitReason};
 use crate::model::reservation::{RequestId, SubscriptionTopic};
-use crate::model::{Claim, NodeId, Timestamp};
+use crate::model::{Claim, HostView, NodeId, Timestamp};
 use crate::os::{clock, entropy};
 use crate::scheduler::placement::{RankedHost, Ranking};
 use crate::scheduler::reservation::waiter::{BlockReason, WaitLimit, Waiter};
@@ -50,6 +54,11 @@ pub(crate) fn request_shape(query: &HostQuery, resources: Resources, hosts: u16)
     hasher.finish()
 }
 
+/// Whether the job needs CPUs or memory from the ledger.
+fn has_amounts(job: &JobRequest) -> bool {
+    job.resources.cpus > 0 || job.resources.memory_mib > 0 || job.min_free_memory_mib > 0
+}
+
 /// What the reservation is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReservationPurpose {
@@ -57,10 +66,10 @@ pub(crate) enum ReservationPurpose {
     Listing,
     /// An ssh session.
     Session,
-    /// A job of `peermon run`. It waits by default, so an impossible request is an error, and without GPUs it queues only
+    /// A job of `peermon run`. It waits by default, so an impossible request is an error, and without amounts it queues only
     /// if no host is eligible at first.
     Job,
-    /// A worker of `peermon workers`. It may wait for days, so it queues only for GPUs.
+    /// A worker of `peermon workers`. It may wait for days, so it queues only for GPUs, CPUs or memory.
     Worker,
 }
 
@@ -88,14 +97,27 @@ pub(crate) struct HostSelectionRound<'a> {
 pub(crate) struct ReservationRequester {
     waiter: Waiter,
     job: JobRequest,
-    topic: SubscriptionTopic,
+    /// Identifies the request in its claims.
+    waiter_id: u32,
     gpus: Option<GpuRequest>,
     wait_limit: WaitLimit,
     purpose: ReservationPurpose,
     /// The number of hosts that a job needs.
     host_count: usize,
     started: Timestamp,
+    started_unix_micros: u64,
+    /// Whether the daemon of this round has a queue and passes on the details of claims.
+    has_local_queue: bool,
+    is_registered: bool,
+    /// Why the last round failed.
+    wait_reason: Option<WaitReason>,
+    avoids_hosts_since: Option<Timestamp>,
+    /// The hosts whose last claim was sent with details.
+    detailed_hosts: BTreeSet<NodeId>,
+    skips_older_hosts: bool,
+    has_reported_older_hosts: bool,
     has_waited: bool,
+    is_first_round: bool,
     /// Whether a round has failed for lack of an eligible host.
     has_queued: bool,
     /// Whether a round has brought some hosts, but too few.
@@ -111,29 +133,49 @@ pub(crate) struct ReservationRequester {
 
 impl ReservationRequester {
     pub fn new(gpus: Option<&GpuRequest>, wait_limit: WaitLimit, purpose: ReservationPurpose) -> Self {
-        let expects_holder = gpus.is_some() && purpose != ReservationPurpose::Listing;
+        let gpu_count = gpus.map_or(0, |request| u8::try_from(request.count).unwrap_or(u8::MAX));
+        let job = JobRequest {
+            id: JobId::from_random(entropy::random_u64()),
+            label: String::new(),
+            resources: Resources { gpus: gpu_count, ..Resources::default() },
+            min_free_memory_mib: 0,
+            hosts: 1,
+            time_limit_seconds: None,
+            age_seconds: 0,
+            shape: 0,
+        };
+        Self::for_job(job, gpus.cloned(), wait_limit, purpose)
+    }
+
+    /// Describes the job, including its number of hosts. Call it before the first round.
+    pub fn with_job(self, job: JobRequest) -> Self {
+        Self::for_job(job, self.gpus, self.wait_limit, self.purpose)
+    }
+
+    fn for_job(job: JobRequest, gpus: Option<GpuRequest>, wait_limit: WaitLimit, purpose: ReservationPurpose) -> Self {
+        let expects_holder = (gpus.is_some() || has_amounts(&job)) && purpose != ReservationPurpose::Listing;
         let id = RequestId { expects_holder, waiter: entropy::random_u64() as u32, attempt: 0 };
-        let count = gpus.map_or(1, |request| u8::try_from(request.count).unwrap_or(u8::MAX));
         let started = clock::now();
         Self {
-            waiter: Waiter::new(started, id, count, wait_limit),
-            job: JobRequest {
-                id: JobId::from_random(entropy::random_u64()),
-                label: String::new(),
-                resources: Resources { gpus: if gpus.is_some() { count } else { 0 }, ..Resources::default() },
-                min_free_memory_mib: 0,
-                hosts: 1,
-                time_limit_seconds: None,
-                age_seconds: 0,
-                shape: 0,
-            },
-            topic: SubscriptionTopic::Waiter(id.waiter),
-            gpus: gpus.cloned(),
+            waiter: Waiter::new(started, id, job.resources.gpus.max(1), wait_limit)
+                .with_job(job.hosts, has_amounts(&job)),
+            waiter_id: id.waiter,
+            host_count: job.hosts.into(),
+            job,
+            gpus,
             wait_limit,
             purpose,
-            host_count: 1,
             started,
+            started_unix_micros: clock::unix_micros(),
+            has_local_queue: false,
+            is_registered: false,
+            wait_reason: None,
+            avoids_hosts_since: None,
+            detailed_hosts: BTreeSet::new(),
+            skips_older_hosts: false,
+            has_reported_older_hosts: false,
             has_waited: false,
+            is_first_round: true,
             has_queued: false,
             got_too_few_hosts: false,
             is_feasibility_known: false,
@@ -142,16 +184,6 @@ impl ReservationRequester {
             last_progress_message: None,
             grants: Vec::new(),
         }
-    }
-
-    /// Requests this many hosts at once.
-    pub fn with_host_count(self, host_count: usize) -> Self {
-        Self { host_count, ..self }
-    }
-
-    /// Describes the job, including its number of hosts.
-    pub fn with_job(self, job: JobRequest) -> Self {
-        Self { host_count: job.hosts.into(), job, ..self }
     }
 
     pub fn job_id(&self) -> JobId {
@@ -172,10 +204,13 @@ impl ReservationRequester {
     /// A further request of the same kind. It repeats no warnings, and outlasts a restart of the daemon from the start.
     pub fn next_requester(&mut self) -> Self {
         self.subscription = None;
-        let fresh = Self::new(self.gpus.as_ref(), self.wait_limit, self.purpose);
+        let job = JobRequest { id: JobId::from_random(entropy::random_u64()), age_seconds: 0, ..self.job.clone() };
+        let fresh = Self::for_job(job, self.gpus.clone(), self.wait_limit, self.purpose);
         Self {
-            job: JobRequest { id: fresh.job.id, age_seconds: 0, ..self.job.clone() },
+            skips_older_hosts: self.skips_older_hosts,
+            has_reported_older_hosts: self.has_reported_older_hosts,
             has_waited: true,
+            is_first_round: false,
             is_feasibility_known: true,
             last_progress_message: self.last_progress_message.take(),
             ..fresh
@@ -189,7 +224,7 @@ impl ReservationRequester {
             ReservationPurpose::Job => self.has_queued,
             ReservationPurpose::Worker => false,
         };
-        self.gpus.is_some() || self.wait_limit != WaitLimit::None && should_queue
+        self.gpus.is_some() || has_amounts(&self.job) || self.wait_limit != WaitLimit::None && should_queue
     }
 
     /// Whether the wait limit allows another round.
@@ -203,7 +238,7 @@ impl ReservationRequester {
 
     /// Whether this is the first round.
     pub fn is_first_round(&self) -> bool {
-        !self.has_waited
+        self.is_first_round
     }
 
     /// Calls `attempt` with a new ranking until it succeeds, fails permanently or the wait limit is reached. Also returns the
@@ -212,39 +247,71 @@ impl ReservationRequester {
         &mut self,
         query: &HostQuery,
         console: &Console,
+        attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
+    ) -> Result<(T, HostTableReply), Failure> {
+        if self.purpose == ReservationPurpose::Worker {
+            // A pool avoids the hosts that it already uses.
+            self.use_unique_shape();
+        } else if self.job.shape == 0 {
+            self.job.shape = request_shape(query, self.job.resources, self.job.hosts);
+        }
+        // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
+        let result = self.run_rounds(&query.clone().including_busy_gpus(), console, attempt);
+        self.leave_queue(query, result.is_ok());
+        result
+    }
+
+    fn run_rounds<T>(
+        &mut self,
+        query: &HostQuery,
+        console: &Console,
         mut attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
     ) -> Result<(T, HostTableReply), Failure> {
-        // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
-        let query = query.clone().including_busy_gpus();
         loop {
-            let HostTableReply { mut client, table, .. } = self.begin_selection_round(&query, console)?;
-            let mut round = HostSelectionRound {
-                client: &mut client,
-                table: &table,
-                ranking: query.rank(&table),
-                are_hosts_unreachable: false,
-            };
+            let HostTableReply { mut client, table, .. } = self.begin_selection_round(query, console)?;
+            let mut ranking = query.rank(&table);
+            self.exclude_unsuitable_hosts(query, &table, &mut ranking, console);
+            let mut round =
+                HostSelectionRound { client: &mut client, table: &table, ranking, are_hosts_unreachable: false };
             match attempt(self, &mut round) {
                 Ok(value) => return Ok((value, HostTableReply { client, table, warnings: Vec::new() })),
-                Err(failure) => self.end_failed_selection_round(&query, &mut round, failure, console)?,
+                Err(failure) => self.end_failed_selection_round(query, &mut round, failure, console)?,
             }
         }
     }
 
-    /// Starts a round by fetching the table. Once waiting has begun, it outlasts a restart of the daemon.
+    /// Waits for the request's turn and fetches the table. Once waiting has begun, it outlasts a restart of the daemon.
     fn begin_selection_round(&mut self, query: &HostQuery, console: &Console) -> Result<HostTableReply, Failure> {
-        self.connection_error = None;
-        let reply = loop {
-            if !self.has_waited {
-                break self.fetch_first_table(query, console, || query.fetch_and_print_warnings(console))?;
+        loop {
+            self.connection_error = None;
+            let mut reply = if self.has_waited {
+                match query.fetch_host_table() {
+                    Ok(reply) => reply,
+                    // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
+                    Err(failure) => {
+                        self.wait_for_next_round(query, failure, console)?;
+                        continue;
+                    }
+                }
+            } else {
+                self.fetch_first_table(query, console, || query.fetch_and_print_warnings(console))?
+            };
+            self.check_request_is_feasible(query, &reply.table, console)?;
+            self.has_local_queue = self.expects_local_queue(&reply.table);
+            match self.has_turn(&mut reply.client) {
+                Ok(true) => return Ok(reply),
+                Err(error) if error.is_queue_full() => return Err(turns::queue_full_error(&error)),
+                Err(error) if error.is_from_older_daemon() => {
+                    return Err(Failure::new(Exit::Refused, error, "upgrade and restart this host's daemon"));
+                }
+                Ok(false) => self.release_keeping_queue_position(&mut reply.client, |_| true),
+                // The daemon is restarting or overloaded, which sleeping outlasts.
+                Err(_) => thread::sleep(RESTART_POLL_INTERVAL),
             }
-            match query.fetch_host_table() {
-                Ok(reply) => break reply,
-                // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
-                Err(failure) => self.wait_for_next_round(query, failure, console)?,
-            }
-        };
-        self.check_request_is_feasible(query, &reply.table, console).map(|()| reply)
+            // A sleeping request needs only one of the daemon's connections.
+            drop(reply);
+            self.sleep_until_turn(query, console);
+        }
     }
 
     /// Checks that the daemon answers `query`, and waits for it as the first round would.
@@ -297,20 +364,36 @@ impl ReservationRequester {
     fn end_failed_selection_round(
         &mut self,
         query: &HostQuery,
-        HostSelectionRound { client, ranking, are_hosts_unreachable, .. }: &mut HostSelectionRound<'_>,
-        failure: Failure,
+        HostSelectionRound { client, table, ranking, are_hosts_unreachable }: &mut HostSelectionRound<'_>,
+        mut failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
         let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_queued |= lacks_hosts;
+        self.wait_reason = Some(match self.waiter.wait_reason() {
+            _ if *are_hosts_unreachable => WaitReason::Unreachable,
+            reason => reason.unwrap_or(WaitReason::NoEligibleHost),
+        });
+        if let Some(host) = self.waiter.take_expired_set_aside() {
+            let name = claims::host_name(table, host);
+            console.info(format_args!("{name} has stopped setting resources aside for this request; it keeps waiting, and tries any other host"));
+        }
+        if lacks_hosts
+            && ranking.eligible.len() < self.host_count
+            && let Some(limits) = self.describe_exceeded_limits(ranking.hosts_excluded_by_filters())
+        {
+            failure.message += &format!("\n    {limits}");
+        }
         if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
-            let filtered_out =
-                ranking.hosts_excluded_by_filters().filter(|host| self.has_requested_gpus(host) == Some(true));
-            for host in self.waiter.choose_hosts_to_queue_at(filtered_out.map(|host| host.id).collect()) {
-                let claim = self.waiter.build_claim(clock::now(), host, 0);
+            let could_match_later =
+                |host: &&HostView| self.has_requested_gpus(host) == Some(true) && self.is_suitable(host);
+            let filtered_out: Vec<_> = ranking.hosts_excluded_by_filters().filter(could_match_later).collect();
+            let shortlist = self.waiter.choose_hosts_to_queue_at(filtered_out.iter().map(|host| host.id).collect());
+            for host in filtered_out.into_iter().filter(|host| shortlist.contains(&host.id)) {
+                let claim = self.build_claim(host, 0);
                 // The first call may only collect the previous round's answer.
-                self.send_claim(client, host, claim).and_then(|_| self.send_claim(client, host, claim));
+                self.send_claim(client, host.id, claim).and_then(|_| self.send_claim(client, host.id, claim));
             }
         }
         let result = if is_retryable { self.wait_for_next_round(query, failure, console) } else { Err(failure) };
@@ -327,6 +410,11 @@ impl ReservationRequester {
         console: &Console,
     ) -> Result<HostTableReply, Failure> {
         let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
+        self.job.hosts = u16::try_from(min_hosts).unwrap_or(u16::MAX);
+        self.waiter = self.waiter.clone().with_job(self.job.hosts, false);
+        if missing_cpus(&[]) > 0 {
+            self.use_unique_shape();
+        }
         let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
         let (grants, reply) = self.retry_until_hosts_acquired(query, console, |reserver, round| {
             query.require_requested_host_count(&round.ranking, round.table, host_count)?;
@@ -360,11 +448,12 @@ impl ReservationRequester {
             let WaitLimit::For(limit) = self.wait_limit else { return Err(failure) };
             return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });
         };
-        self.has_waited = true;
+        (self.has_waited, self.is_first_round) = (true, false);
         if !is_wait_likely_brief && self.wait_limit != WaitLimit::None {
             self.report_progress(failure.message, console);
         }
-        let open = || Subscription::open(&query.daemon, &query.settings.environment, self.topic).ok();
+        let topic = SubscriptionTopic::Waiter(self.waiter_id);
+        let open = || Subscription::open(&query.daemon, &query.settings.environment, topic).ok();
         let subscription = self.subscription.take().or_else(open);
         self.subscription = subscription.and_then(|mut events| events.wait(delay).is_ok().then_some(events));
         if self.subscription.is_none() {

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::forwarder::ClaimForwarder;
+use super::forwarder::{ClaimForwarder, OutgoingClaim};
 use super::ledger::ReservationLedger;
 use super::local_queue::LocalQueue;
+use super::outbox::ClaimOutbox;
+use crate::model::job::{AnswerDetails, DetailedAnswer, DetailedClaim};
 use crate::model::reservation::{RETRY_NOW_BIT, RETRY_SOON_BIT, RequestId, SubscriptionTopic};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, Timestamp};
 
@@ -23,7 +25,7 @@ pub struct ReservationEndpoint {
     /// The jobs that wait on this host.
     pub queue: LocalQueue,
     forwarder: ClaimForwarder,
-    outbox: Vec<(NodeId, Message)>,
+    outbox: ClaimOutbox,
     events: BTreeSet<SubscriptionTopic>,
     next_tick_time: Timestamp,
     next_sample_time: Timestamp,
@@ -37,7 +39,7 @@ impl ReservationEndpoint {
             ledger: ReservationLedger::new(now),
             queue: LocalQueue::default(),
             forwarder: ClaimForwarder::default(),
-            outbox: Vec::new(),
+            outbox: ClaimOutbox::default(),
             events: BTreeSet::new(),
             next_tick_time: now,
             next_sample_time: now,
@@ -53,30 +55,72 @@ impl ReservationEndpoint {
         claim: Claim,
         pid: Option<u32>,
     ) -> Option<ClaimAnswer> {
-        let answer = self.forwarder.claim(now, host, claim, pid);
+        self.forward_claim(now, local_id, &OutgoingClaim { host, claim, details: None }, pid).map(|(answer, _)| answer)
+    }
+
+    /// The same for a claim that may have details.
+    pub fn forward_claim(
+        &mut self,
+        now: Timestamp,
+        local_id: NodeId,
+        outgoing: &OutgoingClaim,
+        pid: Option<u32>,
+    ) -> Option<(ClaimAnswer, AnswerDetails)> {
+        let answer = self.forwarder.claim(now, outgoing, pid);
         self.route_claims(now, local_id);
         match answer {
-            None if host == local_id && claim.count == 0 => Some(ClaimAnswer::Given(0)),
-            None if host == local_id => self.forwarder.claim(now, host, claim, pid),
+            None if outgoing.host == local_id && outgoing.claim.count == 0 => {
+                Some((ClaimAnswer::Given(0), AnswerDetails::default()))
+            }
+            None if outgoing.host == local_id => self.forwarder.claim(now, outgoing, pid),
             answer => answer,
         }
     }
 
-    /// Handles an answer or a wake-up from `host`.
+    /// Handles a message from host `sender`, and returns the reply. Messages that do not concern reservations are ignored.
+    pub fn receive_message(&mut self, now: Timestamp, sender: NodeId, message: &Message) -> Option<Message> {
+        match message {
+            Message::Claim(claim) => {
+                return Some(Message::Claimed {
+                    request: claim.request,
+                    answer: self.ledger.answer_claim(now, sender, *claim),
+                });
+            }
+            Message::DetailedClaims(claims) => {
+                let answer = |DetailedClaim { claim, details }: &DetailedClaim| {
+                    let (answer, details) = self.ledger.answer_detailed_claim(now, sender, *claim, details);
+                    DetailedAnswer { request: claim.request, answer, details }
+                };
+                return Some(Message::DetailedAnswers(claims.iter().map(answer).collect()));
+            }
+            Message::Claimed { request, answer } => self.receive_answer(sender, *request, *answer),
+            Message::DetailedAnswers(answers) => {
+                for DetailedAnswer { request, answer, details } in answers {
+                    self.forwarder.receive_answer(sender, *request, *answer, *details);
+                }
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Handles an answer without details, or a wake-up, from `host`.
     pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
             (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {
-                self.events
-                    .extend(self.forwarder.has_claim(host, request).then_some(SubscriptionTopic::Waiter(id.waiter)));
+                self.events.extend(
+                    self.forwarder.receive_wake_up(host, request).then_some(SubscriptionTopic::Waiter(id.waiter)),
+                );
             }
-            _ => self.forwarder.receive_answer(host, request, answer),
+            _ => self.forwarder.receive_answer(host, request, answer, AnswerDetails::default()),
         }
     }
 
-    /// When [`ReservationEndpoint::tick`] is next due.
+    /// When [`ReservationEndpoint::tick`] and [`ReservationEndpoint::take_outgoing_messages`] are next due.
     #[must_use]
     pub fn next_tick_deadline(&self) -> Option<Timestamp> {
-        (!self.ledger.is_idle() || !self.forwarder.is_idle()).then_some(self.next_tick_time)
+        let next_tick = (!self.ledger.is_idle() || !self.forwarder.is_idle()).then_some(self.next_tick_time);
+        next_tick.into_iter().chain(self.outbox.deadline()).min()
     }
 
     /// Runs the timers if they are due. `is_alive` reports whether a local process still runs.
@@ -92,13 +136,15 @@ impl ReservationEndpoint {
     /// Returns the messages to send to other hosts.
     pub fn take_outgoing_messages(&mut self, now: Timestamp, local_id: NodeId) -> Vec<(NodeId, Message)> {
         self.route_claims(now, local_id);
+        let mut messages = Vec::new();
+        self.outbox.take_messages(now, &mut messages);
         self.events.extend(self.queue.take_processes_to_wake().into_iter().map(SubscriptionTopic::Queue));
         for (host, id) in self.ledger.take_waiters_to_wake(now) {
             let (request, answer) = (id.encode(), ClaimAnswer::NotNow(RETRY_SOON_BIT | RETRY_NOW_BIT));
             if host == local_id {
                 self.receive_answer(local_id, request, answer);
             } else {
-                self.outbox.push((host, Message::Claimed { request, answer }));
+                messages.push((host, Message::Claimed { request, answer }));
             }
         }
         if now < self.next_sample_time {
@@ -107,7 +153,7 @@ impl ReservationEndpoint {
             self.next_sample_time = now.after(SAMPLE_INTERVAL_MIN);
             self.events.insert(SubscriptionTopic::Sample);
         }
-        std::mem::take(&mut self.outbox)
+        messages
     }
 
     /// Whether [`ReservationEndpoint::take_events`] would return any.
@@ -122,12 +168,16 @@ impl ReservationEndpoint {
     }
 
     fn route_claims(&mut self, now: Timestamp, local_id: NodeId) {
-        for (host, claim) in self.forwarder.take_outbox() {
-            if host == local_id {
-                self.forwarder.receive_answer(local_id, claim.request, self.ledger.answer_claim(now, local_id, claim));
-            } else {
-                self.outbox.push((host, Message::Claim(claim)));
+        for outgoing in self.forwarder.take_outbox() {
+            if outgoing.host != local_id {
+                self.outbox.push(outgoing);
+                continue;
             }
+            let (answer, details) = match &outgoing.details {
+                Some(details) => self.ledger.answer_detailed_claim(now, local_id, outgoing.claim, details),
+                None => (self.ledger.answer_claim(now, local_id, outgoing.claim), AnswerDetails::default()),
+            };
+            self.forwarder.receive_answer(local_id, outgoing.claim.request, answer, details);
         }
     }
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::ledger::{JOB_START_TIMEOUT, UNUSED_GRANT_LIFETIME};
-use crate::model::reservation::{RequestId, expects_holder};
+use crate::model::job::{AnswerDetails, ClaimDetails, ClaimIntent};
+use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Enough for 500 commands that each wait at 16 hosts.
@@ -23,81 +24,138 @@ const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
 /// The same for a refusal sent to an older client, which never collects the answers to its empty claims.
 const OLD_CLIENT_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
 
+/// A waiter that repeats its claim gets the same refusal for this long without a datagram, unless the host wakes it. The
+/// host still hears three claims before it considers the waiter silent.
+const REFUSAL_LIFETIME: Duration = Duration::from_millis(2_500);
+
 /// Claims in progress, by target host and request number.
 #[derive(Clone, Debug, Default)]
 pub struct ClaimForwarder {
     claims: BTreeMap<(NodeId, u64), ForwardedClaim>,
-    outbox: Vec<(NodeId, Claim)>,
+    outbox: Vec<OutgoingClaim>,
 }
 
-#[derive(Clone, Copy, Debug)]
+/// A claim on its way to a host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutgoingClaim {
+    /// The target.
+    pub host: NodeId,
+    /// The claim.
+    pub claim: Claim,
+    /// `None` if the client or the host is older.
+    pub details: Option<ClaimDetails>,
+}
+
+#[derive(Clone, Debug)]
 struct ForwardedClaim {
-    claim: Claim,
+    outgoing: OutgoingClaim,
     pid: Option<u32>,
     sent_at: Timestamp,
     state: ClaimState,
     /// Whether the host has ever granted this request.
     was_granted: bool,
+    /// Whether a wake-up has arrived since the claim was sent.
+    was_woken: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClaimState {
     Sent,
-    Answered(ClaimAnswer),
+    Answered(ClaimAnswer, AnswerDetails),
     /// The client has collected a refusal.
-    Refused,
+    Refused(ClaimAnswer, AnswerDetails),
     /// The client has collected a grant.
     Granted,
 }
 
+impl OutgoingClaim {
+    /// Whether an answer to one claim also answers the other.
+    fn asks_the_same_as(&self, other: &Self) -> bool {
+        let intent = |outgoing: &Self| outgoing.details.as_ref().map(|details| details.intent);
+        self.claim == other.claim && intent(self) == intent(other)
+    }
+
+    /// Whether the host will send a wake-up when this refusal no longer holds.
+    fn is_lasting_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
+        let is_queued = self.details.is_some() && self.claim.waits && self.claim.fitting != 0;
+        is_queued
+            && details.shortfall != Some(0)
+            && matches!(answer, ClaimAnswer::NotNow(flags) if flags & RETRY_SOON_BIT == 0)
+    }
+}
+
 impl ClaimForwarder {
-    /// Returns the answer to `claim` if one has arrived. Otherwise queues the claim for sending.
-    pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim, pid: Option<u32>) -> Option<ClaimAnswer> {
-        let is_full = self.claims.len() >= CLAIMS_MAX;
-        match self.claims.get_mut(&(host, claim.request)) {
-            Some(tracked) if tracked.claim == claim => {
+    /// Returns the answer to a claim if one has arrived. Otherwise queues the claim for sending.
+    pub fn claim(
+        &mut self,
+        now: Timestamp,
+        outgoing: &OutgoingClaim,
+        pid: Option<u32>,
+    ) -> Option<(ClaimAnswer, AnswerDetails)> {
+        let (key, is_full) = ((outgoing.host, outgoing.claim.request), self.claims.len() >= CLAIMS_MAX);
+        match self.claims.get_mut(&key) {
+            Some(tracked) if tracked.outgoing.asks_the_same_as(outgoing) => {
                 let age = now.since(tracked.sent_at);
-                let is_old_client = RequestId::decode(claim.request).is_none();
+                let is_old_client = RequestId::decode(outgoing.claim.request).is_none();
                 match tracked.state {
-                    ClaimState::Answered(ClaimAnswer::NotNow(_))
+                    ClaimState::Answered(ClaimAnswer::NotNow(_), _)
                         if is_old_client && age > OLD_CLIENT_REFUSAL_LIFETIME => {}
-                    ClaimState::Answered(answer) if age <= ANSWER_LIFETIME => {
+                    ClaimState::Answered(answer, details) if age <= ANSWER_LIFETIME => {
                         let is_grant = matches!(answer, ClaimAnswer::Given(_));
-                        tracked.state = if is_grant { ClaimState::Granted } else { ClaimState::Refused };
-                        return Some(answer);
+                        tracked.state =
+                            if is_grant { ClaimState::Granted } else { ClaimState::Refused(answer, details) };
+                        return Some((answer, details));
+                    }
+                    ClaimState::Refused(answer, details)
+                        if age < REFUSAL_LIFETIME
+                            && !tracked.was_woken
+                            && tracked.outgoing == *outgoing
+                            && outgoing.is_lasting_refusal(answer, details) =>
+                    {
+                        return Some((answer, details));
                     }
                     ClaimState::Sent if age < RESEND_INTERVAL_MIN => return None,
-                    ClaimState::Sent | ClaimState::Answered(_) | ClaimState::Refused | ClaimState::Granted => {}
+                    ClaimState::Sent | ClaimState::Answered(..) | ClaimState::Refused(..) | ClaimState::Granted => {}
                 }
             }
             None if is_full => {
-                self.outbox.extend((claim.count == 0).then_some((host, claim)));
-                return Some(ClaimAnswer::NotNow(0));
+                self.outbox.extend((outgoing.claim.count == 0).then(|| outgoing.clone()));
+                return Some((ClaimAnswer::NotNow(0), AnswerDetails::default()));
             }
             Some(_) | None => {}
         }
-        let was_granted = self.claims.get(&(host, claim.request)).is_some_and(|tracked| tracked.was_granted);
-        let tracked = ForwardedClaim { claim, pid, sent_at: now, state: ClaimState::Sent, was_granted };
-        self.claims.insert((host, claim.request), tracked);
-        self.outbox.push((host, claim));
+        let was_granted = self.claims.get(&key).is_some_and(|tracked| tracked.was_granted);
+        let tracked = ForwardedClaim {
+            outgoing: outgoing.clone(),
+            pid,
+            sent_at: now,
+            state: ClaimState::Sent,
+            was_granted,
+            was_woken: false,
+        };
+        self.claims.insert(key, tracked);
+        self.outbox.push(outgoing.clone());
         None
     }
 
     /// Records an answer from `host`. `Given(0)` acknowledges a cancellation and is never passed to a client.
-    pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
+    pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer, details: AnswerDetails) {
         let Some(tracked) = self.claims.get_mut(&(host, request)) else { return };
-        tracked.was_granted |= matches!(answer, ClaimAnswer::Given(1..));
-        match (tracked.claim.count == 0, answer == ClaimAnswer::Given(0)) {
+        let is_grant = matches!(answer, ClaimAnswer::Given(1..));
+        tracked.was_granted |= is_grant;
+        match (tracked.outgoing.claim.count == 0, answer == ClaimAnswer::Given(0)) {
             (true, true) => drop(self.claims.remove(&(host, request))),
-            (false, false) if tracked.state == ClaimState::Sent => tracked.state = ClaimState::Answered(answer),
-            _ => {}
+            (false, false) if tracked.state == ClaimState::Sent => {
+                tracked.state = ClaimState::Answered(answer, details)
+            }
+            // A repeated claim has been granted after the first was refused.
+            _ => tracked.was_woken |= is_grant,
         }
     }
 
-    /// Whether a local client has this claim at `host`.
-    #[must_use]
-    pub fn has_claim(&self, host: NodeId, request: u64) -> bool {
-        self.claims.contains_key(&(host, request))
+    /// Records a wake-up from `host`. Returns whether a local client has this claim there.
+    pub fn receive_wake_up(&mut self, host: NodeId, request: u64) -> bool {
+        self.claims.get_mut(&(host, request)).map(|tracked| tracked.was_woken = true).is_some()
     }
 
     /// Forgets old claims and repeats unacknowledged cancellations. That of a grant is repeated for as long as the grant can
@@ -105,35 +163,40 @@ impl ClaimForwarder {
     pub fn tick(&mut self, now: Timestamp) {
         self.claims.retain(|(_, request), tracked| {
             let awaits_job_takeover = tracked.state == ClaimState::Granted && expects_holder(*request);
-            let is_releasing_grant = tracked.was_granted && tracked.claim.count == 0;
+            let is_releasing_grant = tracked.was_granted && tracked.outgoing.claim.count == 0;
             now.since(tracked.sent_at)
                 <= if awaits_job_takeover || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME }
         });
-        let cancelled = self.claims.iter().filter(|(_, tracked)| tracked.claim.count == 0);
-        self.outbox.extend(cancelled.map(|((host, _), tracked)| (*host, tracked.claim)));
+        let cancelled = self.claims.values().filter(|tracked| tracked.outgoing.claim.count == 0);
+        self.outbox.extend(cancelled.map(|tracked| tracked.outgoing.clone()));
     }
 
     /// Cancels the claims of dead clients. A grant is first left for its minimum lifetime, because the client may have
     /// started a background job without a holder.
     pub fn cancel_dead_client_claims(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         let mut checked = BTreeMap::new();
-        for ((host, _), tracked) in &mut self.claims {
+        for tracked in self.claims.values_mut() {
             let is_recent_grant =
                 tracked.state == ClaimState::Granted && now.since(tracked.sent_at) < UNUSED_GRANT_LIFETIME;
-            let Some(pid) = tracked.pid.filter(|_| tracked.claim.count > 0 && !is_recent_grant) else { continue };
+            let Some(pid) = tracked.pid.filter(|_| tracked.outgoing.claim.count > 0 && !is_recent_grant) else {
+                continue;
+            };
             // An older client starts its job after 200 ms of silence, without collecting the grant.
-            if RequestId::decode(tracked.claim.request).is_some()
+            if RequestId::decode(tracked.outgoing.claim.request).is_some()
                 && !*checked.entry(pid).or_insert_with(|| is_alive(pid))
             {
-                let claim = tracked.claim.cancellation();
-                *tracked = ForwardedClaim { claim, pid: None, sent_at: now, state: ClaimState::Sent, ..*tracked };
-                self.outbox.push((*host, tracked.claim));
+                tracked.outgoing.claim = tracked.outgoing.claim.cancellation();
+                if let Some(details) = &mut tracked.outgoing.details {
+                    details.intent = ClaimIntent::default();
+                }
+                (tracked.pid, tracked.sent_at, tracked.state) = (None, now, ClaimState::Sent);
+                self.outbox.push(tracked.outgoing.clone());
             }
         }
     }
 
     /// Returns the claims to send.
-    pub fn take_outbox(&mut self) -> Vec<(NodeId, Claim)> {
+    pub fn take_outbox(&mut self) -> Vec<OutgoingClaim> {
         std::mem::take(&mut self.outbox)
     }
 
@@ -145,35 +208,107 @@ impl ClaimForwarder {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
+    use crate::model::job::JobId;
 
-    const HOST: NodeId = NodeId::from_u64(1);
-    const NOW: Timestamp = Timestamp::from_micros(1);
-    const CLAIM: Claim = Claim { request: 7, fitting: 1, count: 1, waits: true };
+    pub const HOST: NodeId = NodeId::from_u64(1);
+    pub const NOW: Timestamp = Timestamp::from_micros(1);
+    pub const CLAIM: Claim = Claim { request: 7, fitting: 1, count: 1, waits: true };
+    const NO_DETAILS: AnswerDetails = AnswerDetails { reason: None, shortfall: None };
+
+    pub fn structured_claim(waiter: u32) -> Claim {
+        Claim { request: RequestId { expects_holder: true, waiter, attempt: 0 }.encode(), ..CLAIM }
+    }
+
+    pub fn details() -> ClaimDetails {
+        ClaimDetails {
+            user: "ada".to_owned(),
+            job: JobId::from_random(1),
+            cpus: 0,
+            memory_mib: 0,
+            min_free_memory_mib: 0,
+            hosts: 1,
+            time_limit_seconds: None,
+            submitted_unix_micros: 0,
+            turn_unix_seconds: 0,
+            followers: 0,
+            intent: ClaimIntent::default(),
+        }
+    }
+
+    fn plain(claim: Claim) -> OutgoingClaim {
+        OutgoingClaim { host: HOST, claim, details: None }
+    }
+
+    fn detailed(details: ClaimDetails) -> OutgoingClaim {
+        OutgoingClaim { host: HOST, claim: structured_claim(1), details: Some(details) }
+    }
+
+    /// A forwarder whose client has collected this refusal of `outgoing`.
+    fn refused(outgoing: &OutgoingClaim, flags: u32) -> ClaimForwarder {
+        let mut forwarder = ClaimForwarder::default();
+        forwarder.claim(NOW, outgoing, Some(9));
+        forwarder.receive_answer(HOST, outgoing.claim.request, ClaimAnswer::NotNow(flags), NO_DETAILS);
+        assert!(forwarder.claim(NOW, outgoing, Some(9)).is_some());
+        forwarder.take_outbox();
+        forwarder
+    }
+
+    #[test]
+    fn unchanged_claim_is_only_refreshed_slowly() {
+        let (outgoing, next_round) = (detailed(details()), NOW.after(Duration::from_secs(1)));
+        let mut forwarder = refused(&outgoing, 4);
+        assert_eq!(forwarder.claim(next_round, &outgoing, None), Some((ClaimAnswer::NotNow(4), NO_DETAILS)));
+        assert_eq!(forwarder.take_outbox(), []);
+        assert_eq!(forwarder.claim(NOW.after(REFUSAL_LIFETIME), &outgoing, None), None);
+        assert_eq!(forwarder.take_outbox(), [outgoing]);
+    }
+
+    #[test]
+    fn changed_or_woken_claim_is_sent_at_once() {
+        let outgoing = detailed(details());
+        let intent = ClaimIntent { set_aside: true, is_probe: false };
+        for changed in [ClaimDetails { intent, ..details() }, ClaimDetails { followers: 7, ..details() }] {
+            assert_eq!(refused(&outgoing, 0).claim(NOW, &detailed(changed), None), None);
+        }
+        let mut woken = refused(&outgoing, 0);
+        assert!(woken.receive_wake_up(HOST, outgoing.claim.request));
+        assert_eq!(woken.claim(NOW, &outgoing, None), None);
+        assert_eq!(refused(&outgoing, RETRY_SOON_BIT).claim(NOW, &outgoing, None), None);
+        assert_eq!(refused(&plain(outgoing.claim), 0).claim(NOW, &plain(outgoing.claim), None), None);
+    }
+
+    #[test]
+    fn dead_client_keeps_nothing_set_aside() {
+        let intent = ClaimIntent { set_aside: true, is_probe: true };
+        let mut forwarder = refused(&detailed(ClaimDetails { intent, ..details() }), 0);
+        forwarder.cancel_dead_client_claims(NOW, |_| false);
+        assert_eq!(
+            forwarder.take_outbox(),
+            [OutgoingClaim { claim: structured_claim(1).cancellation(), ..detailed(details()) }]
+        );
+    }
 
     #[test]
     fn cancellation_ack_is_not_returned_as_gpu_grant() {
         let mut forwarder = ClaimForwarder::default();
-        forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
+        forwarder.claim(NOW, &plain(CLAIM.cancellation()), None);
         for _ in 0..2 {
-            forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0));
-            assert_eq!(forwarder.claim(NOW, HOST, CLAIM, None), None);
+            forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0), NO_DETAILS);
+            assert_eq!(forwarder.claim(NOW, &plain(CLAIM), None), None);
         }
     }
 
     #[test]
     fn cancellation_is_sent_until_acknowledged() {
         let mut forwarder = ClaimForwarder::default();
-        forwarder.claim(NOW, HOST, CLAIM, None);
-        forwarder.receive_answer(HOST, 7, ClaimAnswer::NotNow(0));
-        forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
+        forwarder.claim(NOW, &plain(CLAIM), None);
+        forwarder.receive_answer(HOST, 7, ClaimAnswer::NotNow(0), NO_DETAILS);
+        forwarder.claim(NOW, &plain(CLAIM.cancellation()), None);
         forwarder.tick(NOW);
-        assert_eq!(
-            forwarder.take_outbox(),
-            [CLAIM, CLAIM.cancellation(), CLAIM.cancellation()].map(|claim| (HOST, claim))
-        );
-        forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0));
+        assert_eq!(forwarder.take_outbox(), [CLAIM, CLAIM.cancellation(), CLAIM.cancellation()].map(plain));
+        forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0), NO_DETAILS);
         assert!(forwarder.is_idle());
     }
 
@@ -181,43 +316,43 @@ mod tests {
     fn claims_beyond_the_limit_are_refused() {
         let mut forwarder = ClaimForwarder::default();
         for request in 100..100 + CLAIMS_MAX as u64 {
-            forwarder.claim(NOW, HOST, Claim { request, ..CLAIM }, None);
+            forwarder.claim(NOW, &plain(Claim { request, ..CLAIM }), None);
         }
-        assert_eq!(forwarder.claim(NOW, HOST, CLAIM, None), Some(ClaimAnswer::NotNow(0)));
+        assert_eq!(forwarder.claim(NOW, &plain(CLAIM), None), Some((ClaimAnswer::NotNow(0), NO_DETAILS)));
     }
 
     #[test]
     fn dead_client_loses_its_reservation_after_30_seconds() {
-        let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
+        let claim = structured_claim(1);
         let mut forwarder = ClaimForwarder::default();
-        forwarder.claim(NOW, HOST, claim, Some(9));
-        forwarder.receive_answer(HOST, claim.request, ClaimAnswer::Given(1));
-        assert_eq!(forwarder.claim(NOW, HOST, claim, Some(9)), Some(ClaimAnswer::Given(1)));
+        forwarder.claim(NOW, &plain(claim), Some(9));
+        forwarder.receive_answer(HOST, claim.request, ClaimAnswer::Given(1), NO_DETAILS);
+        assert_eq!(forwarder.claim(NOW, &plain(claim), Some(9)), Some((ClaimAnswer::Given(1), NO_DETAILS)));
         forwarder.cancel_dead_client_claims(NOW, |_| false);
         forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| true);
-        assert_eq!(forwarder.take_outbox(), [(HOST, claim)]);
+        assert_eq!(forwarder.take_outbox(), [plain(claim)]);
         forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| false);
-        assert_eq!(forwarder.take_outbox(), [(HOST, claim.cancellation())]);
+        assert_eq!(forwarder.take_outbox(), [plain(claim.cancellation())]);
     }
 
     #[test]
     fn reservation_is_released_after_a_network_partition() {
-        let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
+        let claim = structured_claim(1);
         let is_cancellation_resent = |answer, cancel: &dyn Fn(&mut ClaimForwarder, Timestamp)| {
             let mut forwarder = ClaimForwarder::default();
-            forwarder.claim(NOW, HOST, claim, Some(9));
-            forwarder.receive_answer(HOST, claim.request, answer);
-            forwarder.claim(NOW, HOST, claim, Some(9));
+            forwarder.claim(NOW, &plain(claim), Some(9));
+            forwarder.receive_answer(HOST, claim.request, answer, NO_DETAILS);
+            forwarder.claim(NOW, &plain(claim), Some(9));
             let cancelled_at = NOW.after(UNUSED_GRANT_LIFETIME);
             cancel(&mut forwarder, cancelled_at);
             [Duration::from_secs(40), 2 * JOB_START_TIMEOUT].map(|partition| {
                 forwarder.take_outbox();
                 forwarder.tick(cancelled_at.after(partition));
-                forwarder.take_outbox() == [(HOST, claim.cancellation())]
+                forwarder.take_outbox() == [plain(claim.cancellation())]
             })
         };
         let cancel_by_client = |forwarder: &mut ClaimForwarder, now: Timestamp| {
-            forwarder.claim(now, HOST, claim.cancellation(), Some(9));
+            forwarder.claim(now, &plain(claim.cancellation()), Some(9));
         };
         assert_eq!(is_cancellation_resent(ClaimAnswer::Given(1), &cancel_by_client), [true, false]);
         assert_eq!(

@@ -1,0 +1,144 @@
+//! Keeps a request away from hosts whose size, limits or version rule it out.
+
+use std::collections::BTreeMap;
+
+use super::ReservationRequester;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
+use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::units::{format_duration, format_mib};
+use crate::client::HostTable;
+use crate::facts::SchedulingPolicy;
+use crate::model::HostView;
+use crate::model::job::Resources;
+use crate::scheduler::placement::{ExclusionReason, Ranking};
+
+/// The most distinct limits in one message.
+const LIMITS_SHOWN_MAX: usize = 3;
+
+impl ReservationRequester {
+    /// Describes the limit or capacity of `host` that the request exceeds.
+    pub(super) fn exceeded_limit(&self, host: &HostView) -> Option<String> {
+        let (policy, resources) = (SchedulingPolicy::from_host(host).unwrap_or_default(), self.job.resources);
+        if let Some(limit) = policy.max_gpus_per_user.filter(|limit| resources.gpus > *limit) {
+            return Some(format!("--gpu {} exceeds max_gpus_per_user = {limit}", resources.gpus));
+        }
+        if let Some(limit) = policy.max_job_time_seconds.filter(|limit| self.job.time_limit_seconds > Some(*limit)) {
+            return Some(format!("--time exceeds max_job_time = {}", format_duration(limit.into())));
+        }
+        if let Some(cores) = host.cores.filter(|cores| u32::from(resources.cpus) > *cores) {
+            return Some(format!("--cpus {} exceeds the number of cores ({cores})", resources.cpus));
+        }
+        let total = host.memory_total_mib.filter(|total| resources.memory_mib > *total)?;
+        Some(format!("--memory exceeds the total memory ({})", format_mib(total)))
+    }
+
+    /// Lists the limits that the request exceeds on `hosts`, each with the hosts that have it.
+    pub(super) fn describe_exceeded_limits<'a>(&self, hosts: impl Iterator<Item = &'a HostView>) -> Option<String> {
+        let mut limits = BTreeMap::<String, Vec<&str>>::new();
+        for host in hosts {
+            if let Some(limit) = self.exceeded_limit(host) {
+                limits.entry(limit).or_default().push(host.name.as_str());
+            }
+        }
+        let describe =
+            |(limit, names): (&String, &Vec<&str>)| format!("{limit} on {}", fold_host_names(names.iter().copied()));
+        let mut parts: Vec<String> = limits.iter().take(LIMITS_SHOWN_MAX).map(describe).collect();
+        parts.extend((limits.len() > LIMITS_SHOWN_MAX).then(|| "other hosts have similar limits".to_owned()));
+        (!parts.is_empty()).then(|| parts.join("; "))
+    }
+
+    /// Whether the request may be sent to `host` at all.
+    pub(super) fn is_suitable(&self, host: &HostView) -> bool {
+        self.exceeded_limit(host).is_none() && !(self.skips_older_hosts && is_older(host))
+    }
+
+    /// Excludes the hosts with too low a limit. Older hosts are excluded too if they cannot honour an option, once enough
+    /// current ones have been seen.
+    pub(super) fn exclude_unsuitable_hosts(
+        &mut self,
+        query: &HostQuery,
+        table: &HostTable,
+        ranking: &mut Ranking<'_>,
+        console: &Console,
+    ) {
+        let limits: Vec<_> = ranking
+            .eligible
+            .iter()
+            .filter_map(|ranked| Some((ranked.host.id, self.exceeded_limit(ranked.host)?)))
+            .collect();
+        for (id, limit) in limits {
+            ranking.exclude(&ExclusionReason::FilterMismatch(format!("the request: {limit}")), |host| host.id == id);
+        }
+        let Some(options) = self.options_unknown_to_older_hosts() else { return };
+        let is_alternative = |host: &&HostView| {
+            host.is_available()
+                && !is_older(host)
+                && self.could_serve(query, table, host)
+                && self.exceeded_limit(host).is_none()
+        };
+        self.skips_older_hosts |= table.hosts.iter().filter(is_alternative).count() >= self.host_count;
+        let mut older = ranking.eligible.iter().map(|ranked| ranked.host).filter(|host| is_older(host)).peekable();
+        if !self.skips_older_hosts || older.peek().is_none() {
+            return;
+        }
+        if !std::mem::replace(&mut self.has_reported_older_hosts, true) {
+            let names = fold_host_names(older.map(|host| host.name.as_str()));
+            console.info(format_args!("skipping {names}: an older version of peermon cannot honour {options}"));
+        }
+        ranking.exclude(
+            &ExclusionReason::FilterMismatch(format!("the request: its version cannot honour {options}")),
+            is_older,
+        );
+    }
+
+    /// Warns if the job is about to start on a host that will ignore some of its options.
+    pub fn warn_if_older(&self, host: &HostView, console: &Console) {
+        if let Some(options) = self.options_unknown_to_older_hosts().filter(|_| is_older(host)) {
+            console.warn(format_args!(
+                "{} has an older version of peermon, which cannot honour {options}; no newer host can take the job",
+                host.name
+            ));
+        }
+    }
+
+    /// Fails if the request has amounts that the daemon of this host cannot pass on.
+    pub(super) fn check_local_daemon(&self, table: &HostTable) -> Result<(), Failure> {
+        let is_daemon_older =
+            table.hosts.iter().any(|host| host.id == table.own && host.cores.is_some() && is_older(host));
+        let option = match (self.job.resources.cpus, self.job.resources.memory_mib) {
+            (1.., _) if is_daemon_older => "--cpus",
+            (_, 1..) if is_daemon_older => "--memory",
+            _ => return Ok(()),
+        };
+        let message = format!("this host's daemon is an older version, which cannot reserve {option}");
+        Err(Failure::new(
+            Exit::Refused,
+            message,
+            "upgrade and restart the daemon, or submit from a host that has this version",
+        ))
+    }
+
+    /// Whether to use the local daemon's queue. CPUs and memory need it, so they assume one until the daemon has described itself.
+    pub(super) fn expects_local_queue(&self, table: &HostTable) -> bool {
+        let Resources { cpus, memory_mib, .. } = self.job.resources;
+        cpus > 0 || memory_mib > 0 || table.hosts.iter().any(|host| host.id == table.own && !is_older(host))
+    }
+
+    fn options_unknown_to_older_hosts(&self) -> Option<String> {
+        let options = [
+            (self.job.resources.cpus > 0, "--cpus"),
+            (self.job.resources.memory_mib > 0, "--memory"),
+            (self.job.time_limit_seconds.is_some(), "--time"),
+        ];
+        let given: Vec<&str> =
+            options.into_iter().filter_map(|(is_given, option)| is_given.then_some(option)).collect();
+        (!given.is_empty()).then(|| given.join(" and "))
+    }
+}
+
+/// Whether `host` knows only the released claims.
+pub(super) fn is_older(host: &HostView) -> bool {
+    SchedulingPolicy::from_host(host).is_none()
+}

@@ -1,0 +1,135 @@
+//! Keeps a request in the queue of the local daemon, and sleeps while earlier requests of its user have the turn.
+
+use std::thread;
+use std::time::Duration;
+
+use super::{ReservationPurpose, ReservationRequester};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
+use crate::client::notifications::Subscription;
+use crate::client::{Client, ClientError};
+use crate::model::job::{JobRequest, WaitReason};
+use crate::model::reservation::{QueuePosition, WaitStatus};
+use crate::os::clock;
+use crate::scheduler::reservation::waiter::WaitLimit;
+
+/// A request that has been avoiding a host for this long lets its user's later requests try.
+const STUCK_DELAY: Duration = Duration::from_secs(10);
+
+/// A turn that comes sooner, as in a burst onto free hosts, causes no message.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+
+/// The daemon ends an idle subscription after 30 s. One that ends much sooner was lost, and one that lasts much longer
+/// belongs to a daemon that hangs.
+const SUBSCRIPTION_LIFETIME_MIN: Duration = Duration::from_secs(20);
+const SUBSCRIPTION_LIFETIME_MAX: Duration = Duration::from_secs(40);
+
+/// The pause after a lost subscription. It doubles while the daemon keeps dropping it, as at its connection limit.
+const RECONNECT_DELAY_MIN: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(16);
+
+impl ReservationRequester {
+    /// Notes that the request avoids a host that an equal request might be able to use.
+    pub fn note_avoided_host(&mut self) {
+        self.avoids_hosts_since.get_or_insert_with(clock::now);
+    }
+
+    /// Keeps the request from waiting behind others, because it can use hosts that they cannot, or the reverse.
+    pub fn use_unique_shape(&mut self) {
+        self.job.shape = self.job.id.as_u64();
+    }
+
+    /// Registers the request if it has to queue. Returns whether it may ask hosts now.
+    pub(super) fn has_turn(&mut self, client: &mut Client) -> Result<bool, ClientError> {
+        let must_queue = self.needs_reservation() || self.purpose == ReservationPurpose::Job && self.has_waited;
+        // A request whose time is up gets a last round, so that a short wait does not fail where no wait would succeed.
+        if !(self.has_local_queue && must_queue && self.may_wait()) {
+            return Ok(true);
+        }
+        self.report_waiting(client).map(|position| position.has_turn)
+    }
+
+    /// Returns when the request may have its turn, or its time is up. It outlasts a restart of the daemon.
+    pub(super) fn sleep_until_turn(&mut self, query: &HostQuery, console: &Console) {
+        let (quiet_until, mut has_reported) = (clock::now().after(QUIET_PERIOD), false);
+        let mut reconnect_delay = RECONNECT_DELAY_MIN;
+        (self.subscription, self.has_waited, self.wait_reason) = (None, true, None);
+        while self.may_wait() {
+            let subscribed_at = clock::now();
+            let (mut subscription, position) = match self.subscribe_to_turns(query) {
+                Ok((_, QueuePosition { has_turn: true, .. })) => break,
+                Ok(subscribed) => subscribed,
+                Err(error) if error.is_from_older_daemon() || error.is_queue_full() => break,
+                Err(_) => {
+                    thread::sleep(self.clamp_to_wait_limit(RECONNECT_DELAY_MIN));
+                    continue;
+                }
+            };
+            let mut event = Ok(false);
+            if !has_reported {
+                event = subscription.wait(self.clamp_to_wait_limit(quiet_until.since(clock::now())));
+                has_reported = matches!(event, Ok(false));
+                if has_reported {
+                    let place = position.ahead + 1;
+                    self.report_progress(format!("behind your earlier requests (queue position {place})"), console);
+                }
+            }
+            if matches!(event, Ok(false)) {
+                event = subscription.wait(self.clamp_to_wait_limit(SUBSCRIPTION_LIFETIME_MAX));
+            }
+            if event.is_err() && clock::now().since(subscribed_at) < SUBSCRIPTION_LIFETIME_MIN {
+                thread::sleep(self.clamp_to_wait_limit(reconnect_delay));
+                reconnect_delay = (reconnect_delay * 2).min(RECONNECT_DELAY_MAX);
+            } else {
+                reconnect_delay = RECONNECT_DELAY_MIN;
+            }
+        }
+        // The time asleep must not count as time in which a host was settling.
+        self.waiter.end_round(clock::now());
+    }
+
+    /// Passes the turn on. If the daemon is down, it has forgotten the request anyway.
+    pub(super) fn leave_queue(&mut self, query: &HostQuery, is_starting: bool) {
+        if self.is_registered
+            && let Ok(mut client) = Client::connect(&query.daemon, &query.settings.environment)
+        {
+            // The runner of a detached job keeps it registered until it has started.
+            self.wait_reason = is_starting.then_some(WaitReason::Starting);
+            let _ = self.report_waiting(&mut client).and_then(|_| client.dequeue(&[self.job.id]));
+        }
+        (self.is_registered, self.wait_reason) = (false, None);
+    }
+
+    /// Subscribes first, so that no change after the returned position is missed.
+    fn subscribe_to_turns(&mut self, query: &HostQuery) -> Result<(Subscription, QueuePosition), ClientError> {
+        let subscription = Subscription::open_turns(&query.daemon, &query.settings.environment)?;
+        let position = self.report_waiting(&mut Client::connect(&query.daemon, &query.settings.environment)?)?;
+        Ok((subscription, position))
+    }
+
+    fn report_waiting(&mut self, client: &mut Client) -> Result<QueuePosition, ClientError> {
+        let now = clock::now();
+        let waited = u32::try_from(now.since(self.started).as_secs()).unwrap_or(u32::MAX);
+        let job = JobRequest { age_seconds: self.job.age_seconds.saturating_add(waited), ..self.job.clone() };
+        let status = WaitStatus {
+            submitted_unix_micros: self.started_unix_micros.saturating_sub(u64::from(self.job.age_seconds) * 1_000_000),
+            reason: self.wait_reason,
+            is_stuck: self.avoids_hosts_since.is_some_and(|since| now.since(since) >= STUCK_DELAY),
+        };
+        self.is_registered = true;
+        client.report_waiting(job, status)
+    }
+
+    fn clamp_to_wait_limit(&self, duration: Duration) -> Duration {
+        match self.wait_limit {
+            WaitLimit::None => Duration::ZERO,
+            WaitLimit::For(limit) => duration.min(limit.saturating_sub(clock::now().since(self.started))),
+            WaitLimit::Forever => duration,
+        }
+    }
+}
+
+pub(super) fn queue_full_error(error: &ClientError) -> Failure {
+    Failure::new(Exit::Refused, error, "let some of them start, or remove some with 'peermon cancel'")
+}

@@ -1,0 +1,131 @@
+//! Paces and batches the claims for other hosts, which reject what a member sends beyond 256 datagrams a second.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use super::forwarder::OutgoingClaim;
+use crate::model::job::DetailedClaim;
+use crate::model::reservation::RequestId;
+use crate::model::{Message, NodeId, Timestamp};
+
+/// The sustained rate per host. The rest of the allowance is for gossip and for answers to that host's claims.
+const SEND_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Sending may run ahead of that rate by this much, so claims are delayed and batched only under load.
+const BURST_DURATION: Duration = Duration::from_secs(1);
+
+/// This many of the longest claims fit the smallest datagram.
+pub const CLAIMS_PER_DATAGRAM: usize = 6;
+
+/// The claims that have not been sent yet.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClaimOutbox {
+    backlogs: BTreeMap<NodeId, Backlog>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Backlog {
+    claims: VecDeque<OutgoingClaim>,
+    /// When the datagrams so far would have been sent at the sustained rate.
+    paced_until: Timestamp,
+}
+
+impl ClaimOutbox {
+    /// Adds a claim, which replaces an unsent one of the same request.
+    pub fn push(&mut self, outgoing: OutgoingClaim) {
+        let claims = &mut self.backlogs.entry(outgoing.host).or_default().claims;
+        match claims.iter_mut().find(|unsent| unsent.claim.request == outgoing.claim.request) {
+            Some(unsent) => *unsent = outgoing,
+            // The oldest clients start their job after 200 ms of silence.
+            None if RequestId::decode(outgoing.claim.request).is_none() => claims.push_front(outgoing),
+            None => claims.push_back(outgoing),
+        }
+    }
+
+    /// Appends the messages that may be sent now to `messages`.
+    pub fn take_messages(&mut self, now: Timestamp, messages: &mut Vec<(NodeId, Message)>) {
+        self.backlogs.retain(|host, backlog| {
+            while backlog.next_send_time() <= now
+                && let Some(message) = backlog.take_message()
+            {
+                backlog.paced_until = backlog.paced_until.max(now).after(SEND_INTERVAL);
+                messages.push((*host, message));
+            }
+            !backlog.claims.is_empty() || now < backlog.paced_until
+        });
+    }
+
+    /// When the next delayed claim may be sent.
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.backlogs.values().filter(|backlog| !backlog.claims.is_empty()).map(Backlog::next_send_time).min()
+    }
+}
+
+impl Backlog {
+    fn next_send_time(&self) -> Timestamp {
+        self.paced_until.before(BURST_DURATION)
+    }
+
+    fn take_message(&mut self) -> Option<Message> {
+        if self.claims.front()?.details.is_none() {
+            return self.claims.pop_front().map(|outgoing| Message::Claim(outgoing.claim));
+        }
+        let count =
+            self.claims.iter().take(CLAIMS_PER_DATAGRAM).take_while(|outgoing| outgoing.details.is_some()).count();
+        let detailed = |OutgoingClaim { claim, details, .. }| Some(DetailedClaim { claim, details: details? });
+        Some(Message::DetailedClaims(self.claims.drain(..count).filter_map(detailed).collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::forwarder::tests::{CLAIM, HOST, NOW, details, structured_claim};
+    use super::*;
+    use crate::model::Claim;
+
+    /// Sends everything, and returns the messages with the time that this took.
+    fn drain(outbox: &mut ClaimOutbox) -> (Vec<(NodeId, Message)>, Duration) {
+        let (mut messages, mut now) = (Vec::new(), NOW);
+        outbox.take_messages(now, &mut messages);
+        while let Some(deadline) = outbox.deadline() {
+            now = deadline;
+            outbox.take_messages(now, &mut messages);
+        }
+        (messages, now.since(NOW))
+    }
+
+    #[test]
+    fn detailed_claims_are_batched_in_order() {
+        let mut outbox = ClaimOutbox::default();
+        (0..1_000).for_each(|waiter| {
+            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: Some(details()) })
+        });
+        let (messages, _) = drain(&mut outbox);
+        assert_eq!(messages.len(), 1_000_usize.div_ceil(CLAIMS_PER_DATAGRAM));
+        let sent = messages.into_iter().flat_map(|(_, message)| match message {
+            Message::DetailedClaims(claims) => claims,
+            other => panic!("unexpected {other:?}"),
+        });
+        assert!(sent.map(|detailed| detailed.claim).eq((0..1_000).map(structured_claim)));
+    }
+
+    #[test]
+    fn released_claims_are_paced_and_never_batched() {
+        let mut outbox = ClaimOutbox::default();
+        (0..1_000).for_each(|waiter| {
+            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: None })
+        });
+        outbox.push(OutgoingClaim { host: HOST, claim: CLAIM, details: None });
+        let (messages, duration) = drain(&mut outbox);
+        assert_eq!((messages.len(), duration), (1_001, Duration::from_secs(9)));
+        assert_eq!(messages[0], (HOST, Message::Claim(CLAIM)));
+    }
+
+    #[test]
+    fn cancellation_replaces_an_unsent_claim() {
+        let mut outbox = ClaimOutbox::default();
+        let claims: [Claim; 2] = [structured_claim(1), structured_claim(1).cancellation()];
+        claims.into_iter().for_each(|claim| outbox.push(OutgoingClaim { host: HOST, claim, details: None }));
+        assert_eq!(drain(&mut outbox).0, [(HOST, Message::Claim(claims[1]))]);
+    }
+}
