@@ -1,7 +1,13 @@
 //! `--cpus`, `--memory`, `--time`, `--nice` and `--name`: their values, and what the job sees of them.
 
+use std::io::Write;
+use std::process::Stdio;
+
+use serde_json::json;
+
 use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::support::daemon::Host;
+use crate::support::wait::{ensure, eventually};
 
 #[test]
 fn invalid_job_options_are_explained() {
@@ -82,4 +88,26 @@ fn time_limit_ends_processes_that_outlive_run() {
     let outcome = cluster.run("run --time 2s", "setsid env -i sleep 300 >/dev/null 2>&1 & echo $!");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     wait_until_ended(outcome.stdout.trim_end());
+}
+
+#[test]
+fn job_of_older_caller_gets_the_hosts_limit() {
+    let mut host = Host::new();
+    host.write(".config/peermon/peermon.toml", "[host]\nmax_job_time = '1s'\n");
+    host.start("node1");
+    let text = |text: &str| json!({"Unix": text.as_bytes()});
+    let seconds = |seconds: u64| json!({"secs": seconds, "nanos": 0});
+    let first_version_spec = json!({
+        "command": [text("sleep"), text("120")], "directory": text("/"), "variables": [], "ticket": null,
+        "lost_after": seconds(300), "grace": seconds(5), "nice": 0, "role": "Single",
+    });
+    let mut body = Vec::new();
+    ciborium::into_writer(&first_version_spec, &mut body).unwrap();
+    let frame = [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat();
+    let mut supervisor = Caller::spawn(host.command("hold supervise").stdin(Stdio::piped()));
+    supervisor.process.0.stdin.as_mut().unwrap().write_all(&frame).unwrap();
+    // An older caller cannot decode the end `TimeLimit`.
+    eventually(|| ensure(supervisor.text("stdout").contains("Signalled"), supervisor.text("stdout")));
+    let outcome = supervisor.finish();
+    assert!((outcome.stdout + &outcome.stderr).contains("max_job_time"));
 }
