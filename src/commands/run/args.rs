@@ -9,10 +9,10 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::commands::help;
 use crate::config::export::Export;
-use crate::config::values::{Count, WaitTime};
+use crate::config::values::{Count, TimeLimit, WaitTime};
 use crate::launch::job::caller::environment::Variable;
 use crate::model::job::{JOB_LABEL_BYTES_MAX, is_valid_label};
-use crate::model::parse::{duration, number, size};
+use crate::model::parse::size;
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon run -- make -j8", "Build on the best host."),
@@ -52,8 +52,8 @@ pub struct RunArgs {
     #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
     /// End the job after it has run for TIME, such as 30m or 8h [default: the host's limit]
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time_limit)]
-    pub time: Option<u32>,
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub time: Option<TimeLimit>,
     /// Lower the job's priority by N, from 0 to 19
     #[arg(long, value_name = "N", default_value = "0", allow_hyphen_values = true, value_parser = parse_nice)]
     #[arg(hide_short_help = true)]
@@ -124,16 +124,6 @@ pub struct JobArgs {
     /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
-}
-
-/// Returns seconds. A bare number is refused, because Slurm reads it as minutes and peermon's other options as seconds.
-fn parse_time_limit(text: &str) -> Result<u32, String> {
-    if number(text).is_some_and(|bare| bare > 0.0) {
-        return Err(format!("'{text}' has no unit; did you mean {text}m or {text}h?"));
-    }
-    let limit = duration::parse(text).map_err(|error| error.to_string())?;
-    let seconds = u32::try_from(limit.as_millis().div_ceil(1000)).map_err(|_| format!("'{text}' is too long"))?;
-    if limit.as_secs() == 0 { Err(format!("'{text}' is less than a second")) } else { Ok(seconds) }
 }
 
 fn parse_cpus(text: &str) -> Result<u16, String> {

@@ -9,7 +9,7 @@ use super::args::{JobArgs, RunArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::config::values::{Count, MemorySize, WaitTime};
+use crate::config::values::{Count, MemorySize, TimeLimit, WaitTime};
 use crate::launch::job::caller::environment::{self, CallerEnvironment};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_failure;
@@ -48,9 +48,9 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     let Resources { gpus, cpus, .. } = plan.request.resources;
     launcher.spreads_bursts = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
     plan.spec.nice = args.nice;
-    plan.request.time_limit_seconds = args.time;
+    plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
     // A host's max_job_time decides whether it can serve the job.
-    plan.request.shape ^= u64::from(args.time.unwrap_or(0));
+    plan.request.shape ^= u64::from(plan.request.time_limit_seconds.unwrap_or(0));
     // Counting promised memory would turn a request that cannot wait into a failure.
     if let Some(MemorySize(bytes)) = args.job.choose.mem_free.filter(|_| !args.no_wait) {
         plan.request.min_free_memory_mib = u32::try_from(bytes.div_ceil(1 << 20)).unwrap_or(u32::MAX);

@@ -14,11 +14,11 @@ fn invalid_job_options_are_explained() {
     let host = Host::new();
     let long_name = format!("run --name {}", "x".repeat(49));
     for (arguments, explanation) in [
-        ("run --time 30", "did you mean 30m or 30h?"),
-        ("run --time 1:30:00", "such as 30s, 10m or 1h30m"),
-        ("run --time 0s", "less than a second"),
-        ("run --time -1h", "such as 30s"),
-        ("run --time 99999w", "too long"),
+        ("run --time 30", "a time limit with a unit"),
+        ("run --time 1:30:00", "such as 90m"),
+        ("run --time 0s", "at least a second"),
+        ("run --time -1h", "a time limit"),
+        ("run --time 99999w", "a time limit"),
         ("run --cpus 0", "not a number of CPUs"),
         ("workers -n 1 --cpus 1.5", "not a number of CPUs"),
         ("run --memory 8", "did you mean 8G?"),
