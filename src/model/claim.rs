@@ -86,6 +86,9 @@ pub struct AnswerDetails {
     pub shortfall: Option<u16>,
 }
 
+/// This many of the longest detailed claims fit the smallest datagram.
+pub const CLAIMS_PER_DATAGRAM: usize = 6;
+
 /// A claim with its job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DetailedClaim {

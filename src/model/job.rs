@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-pub use super::claim::{AnswerDetails, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim};
+pub use super::claim::{AnswerDetails, CLAIMS_PER_DATAGRAM, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim};
 use super::node::HostName;
 use super::serde_adapters::is_unprintable;
 

@@ -1,5 +1,8 @@
 //! Encodes the client requests that concern jobs, and their replies.
 
+#[cfg(test)]
+mod tests;
+
 use super::client::{FrameError, FrameFieldReader, frame};
 use super::{claim, hold};
 use crate::model::cbor::{CborError, Reader, Writer};

@@ -3,6 +3,9 @@
 //! Only a user's oldest few requests of each shape have their *turn* and send claims. The others sleep until they are
 //! woken, so the length of the queue does not affect the traffic or the targets.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

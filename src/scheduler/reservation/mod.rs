@@ -7,7 +7,7 @@ pub mod endpoint;
 pub mod forwarder;
 pub mod ledger;
 pub mod local_queue;
-pub mod outbox;
+mod outbox;
 #[cfg(test)]
 mod simulation;
 pub mod waiter;

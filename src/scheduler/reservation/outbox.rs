@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::forwarder::OutgoingClaim;
-use crate::model::job::DetailedClaim;
+use crate::model::job::{CLAIMS_PER_DATAGRAM, DetailedClaim};
 use crate::model::reservation::RequestId;
 use crate::model::{Message, NodeId, Timestamp};
 
@@ -13,9 +13,6 @@ const SEND_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Sending may run ahead of that rate by this much, so claims are delayed and batched only under load.
 const BURST_DURATION: Duration = Duration::from_secs(1);
-
-/// This many of the longest claims fit the smallest datagram.
-pub const CLAIMS_PER_DATAGRAM: usize = 6;
 
 /// The claims that have not been sent yet.
 #[derive(Clone, Debug, Default)]

@@ -1,0 +1,155 @@
+use super::*;
+use crate::model::job::Resources;
+
+const ADA: u32 = 1_000;
+
+fn at(seconds: u64) -> QueueTime {
+    QueueTime {
+        now: Timestamp::ZERO.after(Duration::from_secs(seconds)),
+        unix_micros: (1_800_000_000 + seconds) * MICROS_PER_SECOND,
+    }
+}
+
+fn process(pid: u32) -> QueueClient {
+    QueueClient { uid: ADA, token: ProcessToken(pid.into()), pid: Some(pid) }
+}
+
+fn job(number: u64, shape: u64) -> JobRequest {
+    JobRequest {
+        id: JobId::from_random(number),
+        label: String::new(),
+        resources: Resources { gpus: 1, ..Resources::default() },
+        min_free_memory_mib: 0,
+        hosts: 1,
+        time_limit_seconds: None,
+        age_seconds: 0,
+        shape,
+    }
+}
+
+/// Process N registers job N, which was submitted as the Nth.
+fn report(queue: &mut LocalQueue, number: u32, reason: Option<WaitReason>, is_stuck: bool) -> QueuePosition {
+    let status = WaitStatus { submitted_unix_micros: number.into(), reason, is_stuck };
+    queue.report_waiting(at(0), process(number), job(number.into(), 0), status).unwrap()
+}
+
+fn queue_of_commands(count: u32) -> LocalQueue {
+    let mut queue = LocalQueue::default();
+    for number in 1..=count {
+        report(&mut queue, number, None, false);
+    }
+    queue.take_processes_to_wake();
+    queue
+}
+
+fn turns(queue: &LocalQueue) -> Vec<u64> {
+    let awake = queue.waiting_jobs(at(0).now).filter(|job| job.reason != Some(WaitReason::EarlierJobs));
+    awake.map(|job| job.request.id.as_u64()).collect()
+}
+
+fn woken(queue: &mut LocalQueue) -> Vec<u64> {
+    queue.take_processes_to_wake().into_iter().map(|token| token.0).collect()
+}
+
+/// The number of requests that the targets are told about.
+fn advertised_count(queue: &LocalQueue) -> u32 {
+    let followers =
+        |number| queue.claim_details(at(0), ADA, String::new(), &job(number, 0), ClaimIntent::default()).followers;
+    turns(queue).into_iter().map(|number| 1 + followers(number)).sum()
+}
+
+#[test]
+fn leaving_wakes_only_the_next_request() {
+    let mut queue = queue_of_commands(100);
+    assert_eq!((turns(&queue), advertised_count(&queue)), (vec![1, 2, 3], 100));
+    queue.dequeue(at(0), process(2), &[JobId::from_random(2)]);
+    assert_eq!((turns(&queue), woken(&mut queue), advertised_count(&queue)), (vec![1, 3, 4], vec![4], 99));
+    assert_eq!(report(&mut queue, 100, None, false), QueuePosition { has_turn: false, ahead: 98 });
+}
+
+#[test]
+fn older_request_takes_its_turn_back() {
+    let mut queue = LocalQueue::default();
+    for number in [7, 5, 6] {
+        assert!(report(&mut queue, number, None, false).has_turn);
+    }
+    woken(&mut queue);
+    report(&mut queue, 1, None, false);
+    assert_eq!((turns(&queue), woken(&mut queue)), (vec![1, 5, 6], vec![1, 7]));
+}
+
+#[test]
+fn users_have_separate_turns_and_entries() {
+    let (mut queue, bob) = (queue_of_commands(10), QueueClient { uid: ADA + 1, ..process(1) });
+    queue.enqueue(at(0), bob, vec![job(50, 0)]).unwrap();
+    assert_eq!(queue.turns(at(0), bob), [JobId::from_random(50)]);
+    queue.dequeue(at(0), bob, &[JobId::from_random(1)]);
+    assert_eq!(turns(&queue), [1, 2, 3, 50]);
+    queue.resolve_names(|uid| Some(format!("user{uid}")));
+    assert_eq!(queue.waiting_jobs(at(0).now).last().map(|job| job.user), Some("user1001"));
+}
+
+#[test]
+fn many_shapes_share_a_bounded_number_of_turns() {
+    let mut queue = LocalQueue::default();
+    queue.enqueue(at(0), process(1), (0..400).map(|number| job(number, number / 10)).collect()).unwrap();
+    let first_of_each_shape: Vec<u64> = (0..TURNS_PER_USER_MAX as u64).map(|shape| shape * 10).collect();
+    assert_eq!(queue.turns(at(0), process(1)).len(), TURNS_PER_USER_MAX);
+    assert_eq!((turns(&queue), advertised_count(&queue)), (first_of_each_shape, 400));
+}
+
+#[test]
+fn stuck_requests_let_later_ones_try() {
+    let mut queue = queue_of_commands(10);
+    for number in 1..=4 {
+        report(&mut queue, number, Some(WaitReason::Unreachable), true);
+    }
+    assert_eq!(turns(&queue), [1, 2, 3, 5, 6, 7]);
+}
+
+#[test]
+fn starting_detached_job_passes_its_turn_on() {
+    let (mut queue, runner) = (LocalQueue::default(), process(99));
+    queue.enqueue(at(0), runner, (1..=9).map(|number| job(number, 0)).collect()).unwrap();
+    report(&mut queue, 1, Some(WaitReason::Starting), false);
+    queue.dequeue(at(0), process(1), &[JobId::from_random(1)]);
+    assert_eq!(queue.turns(at(0), runner), [1, 2, 3, 4].map(JobId::from_random));
+    let first = queue.waiting_jobs(at(5).now).next().unwrap();
+    assert_eq!((first.reason, first.pid, first.age_seconds), (Some(WaitReason::Starting), Some(99), 5));
+}
+
+#[test]
+fn dead_processes_leave_the_queue() {
+    let mut queue = queue_of_commands(200);
+    for _ in 0..200_usize.div_ceil(PROCESS_CHECKS_PER_TICK) {
+        queue.tick(at(1), |pid| pid != 1 && pid != 200);
+        assert_eq!(turns(&queue), [2, 3, 4]);
+    }
+    assert_eq!(advertised_count(&queue), 198);
+    queue.tick(at(2), |_| false);
+    assert!(queue.is_idle());
+}
+
+#[test]
+fn stopped_process_is_passed_over_until_it_returns() {
+    let mut queue = queue_of_commands(4);
+    let unwatched = QueueClient { pid: None, ..process(5) };
+    queue.enqueue(at(0), unwatched, vec![job(5, 1)]).unwrap();
+    (2..=4).for_each(|number| queue.record_activity(at(30), process(number)));
+    queue.tick(at(50), |_| true);
+    assert_eq!((turns(&queue), queue.waiting_jobs(at(50).now).count()), (vec![2, 3, 4], 4));
+    queue.record_activity(at(60), process(1));
+    assert_eq!(turns(&queue), [1, 2, 3]);
+}
+
+#[test]
+fn full_queue_refuses_only_new_jobs_of_its_user() {
+    let (mut queue, limit) = (LocalQueue::default(), WAITING_JOBS_PER_USER_MAX as u64);
+    queue.enqueue(at(0), process(1), (1..limit).map(|number| job(number, 0)).collect()).unwrap();
+    assert_eq!(queue.enqueue(at(0), process(1), vec![job(limit, 0), job(limit + 1, 0)]), Err(QueueFull));
+    assert_eq!(queue.enqueue(at(0), process(2), vec![job(1, 0), job(limit, 0)]), Ok(()));
+    let status = WaitStatus { submitted_unix_micros: 0, reason: None, is_stuck: false };
+    assert_eq!(queue.report_waiting(at(0), process(3), job(limit + 1, 0), status), Err(QueueFull));
+    assert_eq!(queue.waiting_jobs(at(0).now).count(), WAITING_JOBS_PER_USER_MAX);
+    assert_eq!(queue.enqueue(at(0), QueueClient { uid: 0, ..process(4) }, vec![job(1, 0)]), Ok(()));
+}
