@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from statistics import fmean, quantiles
 
 import counters
-from network import Lan
+from network import Lan, write_load
 from systems import INTERVAL, Peermon, System
 
 # The hosts whose view is queried. In a system with a server, only the server has a view.
@@ -17,6 +17,11 @@ CRASHES = 8
 
 # Ages are sampled over two intervals. An odd count puts every sample at a different phase of the interval.
 AGE_SAMPLES = 15
+
+# This many hosts go from idle to this load, one after another and at different phases of the interval.
+LOAD_CHANGES = 5
+BUSY_LOAD = 8.0
+LOAD_POLL_SECONDS = 0.1
 
 # Seconds to wait for convergence or crash detection. gmond needs 80 for the latter.
 TIMEOUT = 120
@@ -30,6 +35,7 @@ class Plan:
     warmup: int | None
     duration: int
     cost_only: bool
+    shared_load: bool
 
 
 @dataclass(frozen=True)
@@ -51,6 +57,7 @@ class Result:
     system_calls: float | None = None
     mean_age: float | None = None
     p99_age: float | None = None
+    load_change: float | None = None
     crash: float | None = None
 
 
@@ -77,10 +84,11 @@ class Fleet:
         self.lan = Lan(size, system.has_server)
         self.observers = self.lan.servers or self.lan.hosts[:OBSERVERS]
         self.names = {host.name for host in self.lan.hosts}
+        self.started = 0.0
 
     def start(self) -> None:
         # Real hosts do not report in step. If these did, one wake-up could handle many reports.
-        started = time.monotonic()
+        self.started = started = time.monotonic()
         for index, host in enumerate(self.lan.servers + self.lan.hosts):
             sleep_until(started + INTERVAL * index / self.size)
             self.system.start(host, self.lan)
@@ -131,6 +139,8 @@ class Fleet:
                 print(f"warning: cannot count system calls: {error}", file=sys.stderr)
         if plan.cost_only:
             return
+        if self.system.reports_load and not plan.shared_load:
+            result.load_change = fmean(self.load_change_times())
         with ThreadPoolExecutor() as thread:
             # Where crashes cannot affect the surviving hosts, sample their ages during the wait.
             early = None if self.system.probes_peers else thread.submit(self.detection_times)
@@ -151,6 +161,27 @@ class Fleet:
                     print(f"warning: {self.system.name} has no load for {len(missing)} hosts", file=sys.stderr)
                 samples += [age for name, age in ages.items() if name in survivors and name != observer.name]
         return samples
+
+    def load_change_times(self) -> list[float]:
+        """Makes idle hosts busy. Returns for each how long it took until every host, or the server, showed that."""
+        times = []
+        started = time.monotonic()
+        for index, subject in enumerate(self.lan.hosts[:LOAD_CHANGES]):
+            # Hosts start, and so report, at phases that follow their position.
+            phase = self.started + INTERVAL * (index / self.size + (index + 0.5) / LOAD_CHANGES)
+            time.sleep((phase - time.monotonic()) % INTERVAL)
+            with subject.entered():
+                write_load(BUSY_LOAD)
+            changed = visible = time.monotonic()
+            # The time to query the hosts that already show the change does not count.
+            for observer in self.lan.servers or self.lan.hosts:
+                while self.system.load(observer, subject) < BUSY_LOAD / 2:
+                    if time.monotonic() > started + TIMEOUT:
+                        raise RuntimeError(f"{self.system.name} did not show a load change on {observer.name}")
+                    time.sleep(LOAD_POLL_SECONDS)
+                    visible = time.monotonic()
+            times.append(visible - changed)
+        return times
 
     def detection_times(self) -> list[float]:
         """Crashes hosts at different phases of the interval. Returns how long the slowest observer took for each."""

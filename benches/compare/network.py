@@ -28,6 +28,10 @@ CHECK_SEQUENCE_BYTES = 4
 
 HOSTS_FILE = Path("/run/hosts")
 
+# The NIS domain name holds any text and is private to each host's namespace. It stands in for /proc/loadavg.
+LOAD_FILE = Path("/proc/sys/kernel/domainname")
+IDLE_LOAD = 0.05
+
 
 def call(function: str, *arguments: int) -> None:
     if getattr(LIBC, function)(*arguments) != 0:
@@ -62,12 +66,16 @@ def isolate() -> None:
 def show_idle_load() -> None:
     """Makes /proc/loadavg describe an idle host. Call it after isolate().
 
-    Otherwise each host counts the other hosts' daemons as its own jobs. The NIS domain name is private to the namespace
-    and holds any text, so the replacement is still a kernel file and costs the same system calls to read.
+    Otherwise each host counts the other hosts' daemons as its own jobs. The replacement is still a kernel file, so it
+    costs the same system calls to read.
     """
-    text = Path("/proc/sys/kernel/domainname")
-    text.write_text("0.05 0.05 0.05 1/200 1000")
-    output("mount", "--bind", text, "/proc/loadavg")
+    write_load(IDLE_LOAD)
+    output("mount", "--bind", LOAD_FILE, "/proc/loadavg")
+
+
+def write_load(load: float) -> None:
+    """Sets the 1-minute load of the host that the calling thread has entered."""
+    LOAD_FILE.write_text(f"{load:.2f} {IDLE_LOAD} {IDLE_LOAD} {round(load) + 1}/200 1000")
 
 
 def open_namespaces() -> list[int]:

@@ -1,4 +1,4 @@
-"""Prints the results as Markdown tables."""
+"""Prints the results as Markdown tables, and checks the required ratios."""
 
 import os
 from collections.abc import Callable
@@ -15,9 +15,25 @@ COLUMNS: list[tuple[str, str, Callable[[Result], float | None]]] = [
     ("Received B/s", ",.0f", lambda result: result.received),
     ("Mean age s", ".2f", lambda result: result.mean_age),
     ("p99 age s", ".1f", lambda result: result.p99_age),
+    ("Load change s", ".1f", lambda result: result.load_change),
     ("Crash s", ".1f", lambda result: result.crash),
     ("Syscalls/s", ".1f", lambda result: result.system_calls),
 ]
+
+# The most that peermon may use of gmond's CPU time and resident memory.
+LIMITS = {"CPU %": 0.6, "RSS MiB": 0.8}
+
+
+def missed_limits(size: int, results: list[Result]) -> list[str]:
+    by_name = {result.name: result for result in results}
+    if not {"peermon", "gmond"} <= by_name.keys():
+        return []
+    missed = []
+    for heading, _, value in COLUMNS:
+        own, other = value(by_name["peermon"]), value(by_name["gmond"])
+        if heading in LIMITS and own and other and own / other > LIMITS[heading]:
+            missed.append(f"{size} hosts: {heading} is {own / other:.2f} of gmond's; the limit is {LIMITS[heading]}")
+    return missed
 
 
 def print_header(systems: list[System], plan: Plan) -> None:

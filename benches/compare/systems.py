@@ -9,6 +9,7 @@ from abc import ABC, abstractmethod
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlencode
 
 from network import Host, Lan
@@ -48,6 +49,10 @@ class System(ABC):
         """Returns the age in seconds of each host's load average on the observer."""
         return {}
 
+    def load(self, observer: Host, subject: Host) -> float:
+        """Returns the subject's 1-minute load according to the observer."""
+        raise NotImplementedError(f"{self.name} carries no metrics")
+
 
 class Peermon(System):
     """An encrypted network that reads the real /proc. A host is down once it is suspect, and so gets no work."""
@@ -68,15 +73,51 @@ class Peermon(System):
     def start(self, host: Host, lan: Lan) -> None:
         key = host.write(".config/peermon/gossip.key", self.key)
         host.write(".config/peermon/machines.txt", "".join(f"{seed.address}\n" for seed in lan.hosts[:SEEDS]))
-        host.start(self.binary, "daemon", "--user", "--interval", str(INTERVAL), "--key-file", key)
+        host.start(*self.prefix(host), self.binary, "daemon", "--user", "--interval", str(INTERVAL), "--key-file", key)
+
+    def prefix(self, host: Host) -> list[str | Path]:
+        """Returns the command that prepares the host and then executes its daemon."""
+        return []
+
+    def hosts(self, observer: Host) -> list[dict[str, Any]]:
+        reply = output(self.binary, "query", "--all", "--json", "--socket", observer.directory / "peermon/1981.sock")
+        return [host for host in json.loads(reply)["nodes"] if host["state"] in ("fresh", "late")]
 
     def alive(self, observer: Host) -> set[str]:
         return set(self.ages(observer))
 
     def ages(self, observer: Host) -> dict[str, float]:
-        reply = output(self.binary, "query", "--all", "--json", "--socket", observer.directory / "peermon/1981.sock")
-        hosts = json.loads(reply)["nodes"]
-        return {host["name"]: host["age_seconds"] for host in hosts if host["state"] in ("fresh", "late")}
+        return {host["name"]: host["age_seconds"] for host in self.hosts(observer)}
+
+    def load(self, observer: Host, subject: Host) -> float:
+        return next((host["load1"] for host in self.hosts(observer) if host["name"] == subject.name), 0.0)
+
+
+class PeermonWithGpu(Peermon):
+    """Every host has an idle stand-in AMD GPU, and so also runs the sensor's processes. No driver is involved."""
+
+    # The GPU reader stays resident for ten minutes. After that, it starts once a minute.
+    warmup = 610
+
+    def prefix(self, host: Host) -> list[str | Path]:
+        device = {
+            "vendor": "0x1002",
+            "product_name": "Instinct MI210",
+            "mem_info_vram_total": str(64 << 30),
+            "mem_info_vram_used": "0",
+            "gpu_busy_percent": "0",
+        }
+        for name, value in device.items():
+            host.write(f"class/drm/card0/device/{name}", f"{value}\n")
+        # The machine's other device classes stay visible through links to a second mount of /sys.
+        (host.directory / "sys").mkdir()
+        for name in set(os.listdir("/sys/class")) - {"drm"}:
+            (host.directory / "class" / name).symlink_to(host.directory / "sys/class" / name)
+        script = 'mount --bind /sys sys && mount --bind class /sys/class && exec "$@"'
+        return ["unshare", "--mount", "sh", "-c", script, "sh"]
+
+    def alive(self, observer: Host) -> set[str]:
+        return {host["name"] for host in self.hosts(observer) if host.get("gpus")}
 
 
 class Gmond(System):
@@ -117,6 +158,10 @@ class Gmond(System):
         loads = {name: re.search(r'"load_one"[^>]* TN="(\d+)"', xml) for name, xml in self.hosts(observer).items()}
         # gmond rounds ages down to whole seconds.
         return {name: int(load[1]) + 0.5 for name, load in loads.items() if load}
+
+    def load(self, observer: Host, subject: Host) -> float:
+        load = re.search(r'"load_one" VAL=" *([\d.]+)"', self.hosts(observer).get(subject.name, ""))
+        return float(load[1]) if load else 0.0
 
 
 class Serf(System):
@@ -171,3 +216,6 @@ class Prometheus(System):
 
     def ages(self, observer: Host) -> dict[str, float]:
         return self.query(observer, "time() - timestamp(node_load1)")
+
+    def load(self, observer: Host, subject: Host) -> float:
+        return self.query(observer, "node_load1").get(subject.name, 0.0)
