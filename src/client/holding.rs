@@ -1,6 +1,7 @@
 //! The requests that a reservation's holder sends, and the one that supplies its GPU processes.
 
 use super::{Client, ClientError};
+use crate::model::gpu_id::GpuId;
 use crate::model::job::HeldJob;
 use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest};
 use crate::wire::client::{Reply, Request};
@@ -34,6 +35,14 @@ impl Client {
     pub(crate) fn gpu_processes(&mut self) -> Result<Vec<GpuProcess>, ClientError> {
         match self.exchange(&Request::GpuProcesses)? {
             Reply::GpuProcesses(processes) => Ok(processes),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
+    /// The names under which the GPUs of the daemon's host are marked.
+    pub(crate) fn gpu_ids(&mut self) -> Result<Vec<GpuId>, ClientError> {
+        match self.exchange(&Request::GpuIds)? {
+            Reply::GpuIds(ids) => Ok(ids),
             other => Err(self.unexpected_reply(other)),
         }
     }

@@ -275,6 +275,7 @@ impl Client {
             | Reply::Held(_)
             | Reply::Queue(_)
             | Reply::GpuProcesses(_)
+            | Reply::GpuIds(_)
             | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),
         }
     }

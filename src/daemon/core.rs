@@ -16,6 +16,7 @@ use super::clients::snapshot::{NetworkDiagnostics, Snapshot, SnapshotRequest};
 use super::command::{CoreCommand, ReloadedConfig};
 use super::file_limit::SPARE_FDS_THRESHOLD;
 use super::files::ConfigFilesInUse;
+use super::gpu_marks::GpuMarks;
 use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
 use super::net::seeds::ResolverRequest;
@@ -35,6 +36,7 @@ use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::facts::{self, FactSource, HostFacts, UserPresence};
+use crate::model::gpu_id::GpuId;
 use crate::model::{Destination, Message, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::sockets::ReceiveBuffer;
@@ -78,6 +80,7 @@ pub(super) struct CoreThread {
     pub address_tracker: AddressTracker,
     pub sensors: Sensors,
     pub reservations: ReservationService,
+    pub gpu_marks: GpuMarks,
     /// Facts from helper processes.
     pub external_facts: ExternalFacts,
     /// The manual drain, if any.
@@ -112,6 +115,7 @@ impl CoreThread {
             if has_errors {
                 self.transport.receive_socket_errors(&mut buffer);
             }
+            self.update_gpu_marks();
             // An error that is not in the error queue is cleared only by a read.
             self.transport.receive_datagrams_and_run_timers(&mut buffer, |index| has_errors || ready.has_input(index));
             while is_woken && let Ok(command) = self.commands.try_recv() {
@@ -151,6 +155,7 @@ impl CoreThread {
             }
             self.run_housekeeping(&mut housekeeping);
             self.reservations.run(&mut self.transport);
+            self.update_gpu_marks();
             self.poll_sensors();
             while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
                 self.send_snapshot(request);
@@ -165,6 +170,7 @@ impl CoreThread {
         let deadlines = [
             Some(housekeeping.next_address_scan_time),
             self.reservations.deadline(&self.transport),
+            self.gpu_marks.deadline(&self.transport),
             self.history.as_ref().map(HistorySampleSender::deadline),
             is_reload_requested.then_some(housekeeping.next_reload_time),
             // An overdue notification is waiting for the client thread.
@@ -175,6 +181,11 @@ impl CoreThread {
         // Round up, or the poll returns just before the deadline.
         let millis = self.transport.next_timeout(now, max_wait).as_micros().div_ceil(1_000);
         PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))
+    }
+
+    fn update_gpu_marks(&mut self) {
+        let sharing = self.settings.user_sharing;
+        self.gpu_marks.update(&mut self.transport, sharing.share_count && sharing.share_names);
     }
 
     /// Starts a sample if one is due, and publishes a finished one.
@@ -201,6 +212,8 @@ impl CoreThread {
         let now = clock::now();
         self.external_facts.replace_facts_from_source(now, source, facts);
         if source == FactSource::Sensor {
+            self.gpu_marks.set_ids(GpuId::from_reading(facts));
+            self.update_gpu_marks();
             let mut gpu_sample = HostFacts::default();
             self.external_facts.add_to_facts(now, &mut gpu_sample);
             self.transport.membership.handle_gpu_sample(now, &gpu_sample);

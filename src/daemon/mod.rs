@@ -12,6 +12,7 @@ mod command;
 mod core;
 mod file_limit;
 mod files;
+mod gpu_marks;
 mod hints;
 mod log;
 mod net;

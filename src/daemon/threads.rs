@@ -14,6 +14,7 @@ use super::clients::{self, ClientListener};
 use super::command::CoreCommand;
 use super::core::CoreThread;
 use super::files::ConfigFilesInUse;
+use super::gpu_marks::GpuMarks;
 use super::log::Log;
 use super::net::transport::Transport;
 use super::net::{address, seeds};
@@ -164,6 +165,7 @@ impl Threads {
             health: HealthState::default(),
             recent_placements: RecentPlacements::default(),
             drain_record: drain::read(&drain_path),
+            gpu_marks: GpuMarks::default(),
             external_facts: ExternalFacts::default(),
             command_sender: commands.clone(),
             client_thread_heartbeat: Arc::clone(&client_progress),

@@ -13,6 +13,8 @@ mod aliases;
 pub mod cbor;
 mod checkup;
 mod claim;
+#[doc(hidden)]
+pub mod gpu_id;
 mod history;
 mod id_map;
 #[doc(hidden)]

@@ -16,6 +16,7 @@ pub use super::table::{EncodedRow, RowWithCurrentValues};
 use super::{claim, first_release, hold, queue, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::gpu_id::GpuId;
 use crate::model::reservation::{
     GpuProcess, HoldReservationAnswer, HoldReservationRequest, ProcessToken, QueueReply, QueueRequest,
     SubscriptionTopic,
@@ -59,6 +60,8 @@ pub enum Request {
     SubmitGpuProcesses(Vec<GpuProcess>),
     /// The client's own processes in that list.
     GpuProcesses,
+    /// The names under which this host's GPUs are marked for other networks.
+    GpuIds,
     /// Queues, reserves or holds a job.
     Queue(QueueRequest),
 }
@@ -125,6 +128,8 @@ pub enum Reply {
     GpuProcesses(Vec<GpuProcess>),
     /// To [`Request::Queue`], unless [`Reply::Ack`] is enough.
     Queue(QueueReply),
+    /// To [`Request::GpuIds`].
+    GpuIds(Vec<GpuId>),
     /// The request was not understood or not granted.
     Refused(String),
 }
@@ -184,6 +189,7 @@ mod request {
     pub const SUBSCRIBE_TURNS: u64 = 22;
     // `queue` defines 23 to 28.
     pub const PLACE_ON_BEST: u64 = 36;
+    pub const GPU_IDS: u64 = 34;
 }
 
 /// The wire codes of the reply types. In every version, a refusal has the same code, followed by its text.
@@ -200,6 +206,7 @@ mod reply {
     pub const GPU_PROCESSES: u64 = 17;
     // `queue` defines 22 to 26.
     pub const PLACED_ON: u64 = 36;
+    pub const GPU_IDS: u64 = 34;
 }
 
 /// The body length in a request's header.
@@ -241,6 +248,7 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
             frame(1, request::SUBMIT_GPU_PROCESSES, |out| hold::write_processes(out, processes))
         }
         Request::GpuProcesses => frame(0, request::GPU_PROCESSES, |_| {}),
+        Request::GpuIds => frame(0, request::GPU_IDS, |_| {}),
         Request::Drain(None) => frame(0, request::UNDRAIN, |_| {}),
         Request::Claim(host, claim_request) => frame(5, request::REQUEST_RESERVATION, |out| {
             out.id(*host);
@@ -295,6 +303,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         }
         request::SUBMIT_GPU_PROCESSES => fields.read(1, hold::read_processes).map(Request::SubmitGpuProcesses),
         request::GPU_PROCESSES => fields.read(0, |_| Ok(Request::GpuProcesses)),
+        request::GPU_IDS => fields.read(0, |_| Ok(Request::GpuIds)),
         request::UNDRAIN => fields.read(0, |_| Ok(Request::Drain(None))),
         request::REQUEST_RESERVATION => fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?))),
         request::HOST_HISTORY => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Host(reader.name()?)))),
@@ -326,6 +335,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         }
         Reply::GpuProcesses(processes) => frame(1, reply::GPU_PROCESSES, |out| hold::write_processes(out, processes)),
         Reply::Queue(reply) => queue::encode_reply(reply),
+        Reply::GpuIds(ids) => frame(1, reply::GPU_IDS, |out| out.bytes(&GpuId::encode_all(ids))),
         Reply::Ack => frame(0, reply::ACK, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER, |out| claim::write_answer(out, *answer)),
         Reply::History(history) => frame(1, reply::HISTORY, |out| out.serde_value(history)),
@@ -367,6 +377,9 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::PLACEMENTS_RECORDED => fields.read(0, |_| Ok(Reply::Placed)),
         reply::HOLD_RESERVATION_ANSWER => fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held),
         reply::GPU_PROCESSES => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
+        reply::GPU_IDS => {
+            fields.read(1, |reader| GpuId::decode_all(reader.bytes()?).ok_or(CborError::OutOfRange)).map(Reply::GpuIds)
+        }
         reply::ACK => fields.read(0, |_| Ok(Reply::Ack)),
         reply::RESERVATION_ANSWER => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),

@@ -137,6 +137,8 @@ pub struct Membership {
     unresponsive_ip_family: Option<Family>,
     reservations: ReservationEndpoint,
     gpus: GpuPublisher,
+    /// The GPUs that other networks on this machine have reserved.
+    foreign_reservations: Vec<GpuReservation>,
 }
 
 impl Membership {
@@ -171,6 +173,7 @@ impl Membership {
             unresponsive_ip_family: None,
             reservations: ReservationEndpoint::new(now),
             gpus: GpuPublisher::default(),
+            foreign_reservations: Vec::new(),
         }
     }
 
@@ -278,7 +281,8 @@ impl Membership {
             since,
             user: user.map(str::to_owned),
         });
-        self.gpus.add_reservations_to_facts(now, &mut facts, &reserved.collect::<Vec<_>>(), ledger.waiting_count());
+        let reserved: Vec<GpuReservation> = reserved.chain(self.foreign_reservations.iter().cloned()).collect();
+        self.gpus.add_reservations_to_facts(now, &mut facts, &reserved, ledger.waiting_count());
         let published = self.node.last_sample().map(|last_sample| {
             // Compare with the published values, not the last sample, so that gradual changes are noticed.
             let (published, _) = HostFacts::decode(
@@ -303,6 +307,13 @@ impl Membership {
             set_aside_cpus: set_aside.cpus.into(),
             set_aside_memory_mib: set_aside.memory_mib,
         }
+    }
+
+    /// Replaces the reservations of other networks on this machine. Their GPUs are not granted, and are published as reserved.
+    pub fn set_foreign_reservations(&mut self, now: Timestamp, reservations: Vec<GpuReservation>) {
+        let gpu_mask = reservations.iter().fold(0, |mask, reservation| mask | reservation.gpus);
+        self.foreign_reservations = reservations;
+        self.update_reservations(now, |endpoint| endpoint.ledger.set_foreign_gpus(now, gpu_mask));
     }
 
     /// Records a sample from the GPU sensor. Unlike [`Membership::publish_metrics`], it must not be given a cached one.

@@ -23,6 +23,7 @@ use crate::config::sense::Sense;
 use crate::daemon::EXIT_ON_STDIN_EOF_VAR;
 use crate::facts::{DriverFault, GpuState, Gpus, HostFacts};
 use crate::model::Timestamp;
+use crate::model::gpu_id::GpuId;
 use crate::os::clock;
 use crate::sensors::LocalMachine;
 use crate::sensors::gpu::{self, FreeGpuThresholds, GpuReader, KnownCards};
@@ -235,6 +236,7 @@ impl GpuReaderSupervisor<'_> {
     fn report_gpus(&self, gpus: &Gpus) {
         let mut facts = HostFacts::default();
         gpus.add_to_facts(&mut facts);
+        GpuId::add_to_reading(&gpu::gpu_ids(self.machine, &gpus.list), &mut facts.report_facts);
         self.reporter.send_facts(&facts);
     }
 }

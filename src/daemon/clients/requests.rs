@@ -18,6 +18,7 @@ use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, FactSource, fact_kind_if_source_allowed};
+use crate::model::gpu_id::GpuId;
 use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{
     Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding,
@@ -82,6 +83,7 @@ pub(crate) struct RequestHandler {
     reservation_request_counts: BTreeMap<(UserId, bool), u32>,
     /// From the latest GPU sample.
     gpu_processes: Vec<GpuProcess>,
+    gpu_ids: Vec<GpuId>,
     /// `None` if history is disabled.
     history: Option<HistoryStore>,
     pub(super) reservations: ReservationServiceHandle,
@@ -109,6 +111,7 @@ impl RequestHandler {
             reservation_window_start: Timestamp::default(),
             reservation_request_counts: BTreeMap::new(),
             gpu_processes: Vec::new(),
+            gpu_ids: Vec::new(),
             history,
             reservations,
         }
@@ -151,6 +154,7 @@ impl RequestHandler {
             Request::GpuProcesses => Reply::GpuProcesses(
                 self.gpu_processes.iter().copied().filter(|process| UserId(process.uid) == client.user).collect(),
             ),
+            Request::GpuIds => Reply::GpuIds(self.gpu_ids.clone()),
             Request::Drain(order) => self.drain(client, is_admin, order),
             Request::Claim(host, claim) => {
                 self.handle_reservation_request(now, client, ReservationOperation::Claim(host, claim))
@@ -307,7 +311,7 @@ impl RequestHandler {
 
     /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and
     /// checks.
-    fn accept_facts(&self, user: UserId, facts: OptionalFacts) -> Reply {
+    fn accept_facts(&mut self, user: UserId, facts: OptionalFacts) -> Reply {
         let programs_source = [FactSource::Programs]
             .into_iter()
             .find(|source| facts.iter().any(|(number, _)| fact_kind_if_source_allowed(*source, number).is_some()));
@@ -319,6 +323,9 @@ impl RequestHandler {
         }
         // An empty message does not identify its helper.
         if facts.iter().len() > 0 {
+            if source == FactSource::Sensor {
+                self.gpu_ids = GpuId::from_reading(&facts);
+            }
             // The send fails only if the process is exiting.
             let _ = self.core_commands.send(CoreCommand::ExternalFacts(source, facts));
         }

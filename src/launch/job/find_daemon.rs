@@ -46,14 +46,17 @@ impl DaemonLocator {
         NodeId::from_u64(self.host)
     }
 
+    /// The owner of the network, if it is a shared one.
+    pub fn shared_network_owner(&self) -> Option<&str> {
+        shared_socket::owner(Path::new(self.socket.as_ref()?))
+    }
+
     /// Returns a connection to the daemon, and its view of its own host.
     pub fn find_and_connect(&self) -> Result<(Client, HostView), FindDaemonError> {
         let environment = Environment::of_process();
         let connect = |daemon: DaemonSelector| Client::connect(&daemon, &environment);
-        if let Some(socket) = self.socket.as_deref().map(Path::new)
-            && shared_socket::owner(socket).is_some()
-        {
-            return self.use_shared_network(connect(DaemonSelector::At(DaemonLocation::Socket(socket.into()))));
+        if let Some(socket) = self.shared_network_owner().map(shared_socket::path) {
+            return self.use_shared_network(connect(DaemonSelector::At(DaemonLocation::Socket(socket))));
         }
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let (by_port, error) = match connect(DaemonSelector::OfPort(port)) {

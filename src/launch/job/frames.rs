@@ -84,6 +84,11 @@ pub(crate) enum Detachment {
 }
 
 impl JobSpec {
+    /// The owner of the job's network, if that is another user.
+    pub fn shared_network_owner(&self) -> Option<&str> {
+        self.ticket.as_ref().or(self.ticket_without_gpus.as_ref())?.daemon.shared_network_owner()
+    }
+
     /// Whether the job is the user's interactive shell.
     pub fn is_shell(&self) -> bool {
         self.terminal.is_some_and(|terminal| terminal.is_shell)
@@ -213,6 +218,8 @@ pub(crate) enum JobEnd {
     SetupFailed(String),
     /// The host's daemon did not answer or hold the GPUs, but another attempt may succeed. Since version 2.
     NotReserved(String),
+    /// Another job got the granted resources first, so this one should queue again. Since version 2.
+    ResourcesTaken(String),
     /// The worker was not started, because it would have been withdrawn at once.
     Declined(WorkerStopReason),
     /// The job was not started, because logind would end it at logout. Only for a [`Detachment`].

@@ -41,7 +41,8 @@ pub(super) fn read_amd_gpus(
     let nodes = kfd::read_gpu_nodes(machine);
     let node_cards: Vec<Option<&Path>> = nodes.iter().map(|node| node.card(&cards)).collect();
     let read_gpu = |card: &Path, node: Option<&kfd::KfdTopologyNode>| {
-        let gpu = gpu_with_model(model(machine, &card.join("device")));
+        let card_uuid = card.file_name().map(|name| name.to_string_lossy().into_owned());
+        let gpu = Gpu { card_uuid, ..gpu_with_model(model(machine, &card.join("device"))) };
         if !use_integrated && !is_discrete(card) {
             gpu.into_unusable(GpuUnusableReason::Integrated)
         } else if node.is_none() && !nodes.is_empty() {

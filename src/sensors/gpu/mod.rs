@@ -5,6 +5,7 @@
 
 mod amd;
 mod idle;
+mod ids;
 mod intel;
 mod kfd;
 mod known_cards;
@@ -21,6 +22,7 @@ use super::machine::{LocalMachine, read};
 use crate::facts::{Gpu, Gpus};
 use crate::model::reservation::GpuProcess;
 pub use idle::FreeGpuThresholds;
+pub use ids::gpu_ids;
 pub use known_cards::KnownCards;
 
 /// Whether the machine has a GPU other than integrated graphics. Wakes no card.

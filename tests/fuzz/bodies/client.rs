@@ -66,6 +66,7 @@ pub fn reply(bytes: &[u8]) -> bool {
         | Reply::Claimed(_)
         | Reply::Held(_)
         | Reply::GpuProcesses(_)
+        | Reply::GpuIds(_)
         | Reply::Queue(_) => {}
         Reply::History(history) => history.events.iter().for_each(|event| check_one_line(&event.reason)),
         Reply::Checkup(checkup) => check_checkup(checkup),

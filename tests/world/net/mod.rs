@@ -3,8 +3,10 @@
 mod arguments;
 mod commands;
 mod failures;
+mod gpu_marks;
 mod isolation;
 mod lifecycle;
 mod platforms;
 mod shared_homes;
+mod sharing;
 pub mod ssh_lab;

@@ -13,8 +13,7 @@ use super::host_dirs::{HostDirs, write_if_changed};
 use super::record::{DaemonRecord, SHARE_OPTION, build_id_of_process, share_of_process};
 use crate::admin::deploy::VERSION;
 use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
-use crate::os::logind::LogoutPolicy;
-use crate::os::process::privileges::current_uid;
+use crate::os::logind::{self, LogoutPolicy};
 
 /// Time for a concurrent agent of the same user to record the daemon that it started.
 const WAIT_FOR_CONCURRENT_START: Duration = Duration::from_secs(1);
@@ -96,10 +95,7 @@ fn command_surviving_logout(host_dirs: &HostDirs) -> Result<Command, AgentError>
         LogoutPolicy::Survives => Ok(host_dirs.command(host_dirs.data_dir.executable())),
         LogoutPolicy::SurvivesUnderManager => {
             let mut command = host_dirs.command("systemd-run");
-            if std::env::var_os("XDG_RUNTIME_DIR").is_none_or(|dir| dir.is_empty()) {
-                command.env("XDG_RUNTIME_DIR", format!("/run/user/{}", current_uid()));
-            }
-            command.args(["--user", "--scope", "--quiet", "--collect", "--"]).arg(host_dirs.data_dir.executable());
+            logind::run_in_user_scope(&mut command, &host_dirs.data_dir.executable());
             Ok(command)
         }
         LogoutPolicy::Killed => {

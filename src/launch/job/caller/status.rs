@@ -52,9 +52,9 @@ impl JobStatus {
                 let message = format!("cannot change to directory {} on {host}: {reason}", spec.directory.display());
                 fail(Exit::Failed, message, "run from a shared directory, or use --chdir DIR")
             }
-            JobOutcome::Ended(JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason)) => {
-                fail(Exit::Failed, format!("{host}: {reason}"), "")
-            }
+            JobOutcome::Ended(
+                JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason) | JobEnd::ResourcesTaken(reason),
+            ) => fail(Exit::Failed, format!("{host}: {reason}"), ""),
             JobOutcome::Ended(JobEnd::Declined(reason)) => {
                 fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
             }
@@ -73,9 +73,12 @@ impl JobStatus {
                 fail(Exit::SshNotExecutable, format!("cannot execute {program} on {host}: {reason}"), "")
             }
             JobOutcome::NoSupervisor => {
-                let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
+                let hint = match spec.shared_network_owner() {
+                    Some(owner) => format!("copy yours there with: peermon net join {owner} {host}"),
+                    None => "upgrade peermon on that host, or copy this executable to ~/.local/bin there".to_owned(),
+                };
                 let purpose = if spec.detachment.is_some() { " that can keep a detached job" } else { "" };
-                fail(Exit::Failed, format!("found no current peermon on {host}{purpose}"), hint)
+                fail(Exit::Failed, format!("found no current peermon on {host}{purpose}"), &hint)
             }
             JobOutcome::NotConnected {
                 code: Some(EXIT_SSH_FAILED) | None,

@@ -120,9 +120,10 @@ impl DetachedJob {
             JobEnd::TimeLimit => return End::now(JobState::Timeout, Some(EXIT_TIME_LIMIT), None),
             JobEnd::NotFound => (127, Some(format!("{program}: command not found"))),
             JobEnd::NotExecutable(reason) => (126, Some(format!("cannot execute {program}: {reason}"))),
-            JobEnd::NoDirectory(reason) | JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason) => {
-                (125, Some(reason.clone()))
-            }
+            JobEnd::NoDirectory(reason)
+            | JobEnd::SetupFailed(reason)
+            | JobEnd::NotReserved(reason)
+            | JobEnd::ResourcesTaken(reason) => (125, Some(reason.clone())),
             JobEnd::Declined(_) | JobEnd::KilledAtLogout => (125, None),
         };
         match signal {

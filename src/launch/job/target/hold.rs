@@ -13,6 +13,7 @@ use crate::config::seeds::HostAddress;
 use crate::launch::job::ticket::ReservationTicket;
 use crate::model::job::HeldJob;
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
+use crate::os::net::shared_socket;
 
 /// Where the daemon was found.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,6 +40,7 @@ impl HoldReply {
 impl DaemonAddress {
     pub fn of(client: &Client) -> io::Result<Self> {
         Ok(match client.daemon() {
+            DaemonEndpoint::Unix(path) if shared_socket::owner(path).is_some() => Self::Unix(path.into()),
             DaemonEndpoint::Unix(path) => Self::Unix(std::path::absolute(path)?.into()),
             DaemonEndpoint::Tcp(address) => Self::Tcp(*address),
         })

@@ -3,7 +3,7 @@
 //! It also ends the job at its time limit, or when it is cancelled with `USR1` or `TERM`.
 
 use std::fs::OpenOptions;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command, Stdio};
@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 
 use super::ending::{self, TIME_LIMIT_SIGNAL};
+use super::gpu_marks::{self, MarkOutcome};
 use super::hold::DaemonAddress;
 use super::processes::JobProcesses;
 use super::wrong_gpu::WrongGpuCheck;
@@ -27,8 +28,10 @@ use crate::config::Environment;
 use crate::config::client::read_settings_files;
 use crate::launch::job::ticket::ReservationTicket;
 use crate::model::Timestamp;
+use crate::model::gpu_id::GpuId;
 use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
+use crate::os::gpu_mark::GpuMark;
 use crate::os::process::background::{self, RESERVATION_PIPE_FD_MIN, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
@@ -64,6 +67,7 @@ pub(crate) struct ReservationHolderConfig {
     leader: ProcessIdentity,
     /// `None` until the daemon has answered. Only a job that reserves nothing starts before that.
     daemon: Option<DaemonAddress>,
+    gpu_ids: Vec<GpuId>,
     idle_timeout: Duration,
 }
 
@@ -81,9 +85,10 @@ pub(super) fn start_reservation_holder(
     ticket: ReservationTicket,
     control: JobControl,
     daemon: Option<DaemonAddress>,
+    gpu_ids: Vec<GpuId>,
     command: &mut Command,
     warn: impl Fn(&str),
-) -> io::Result<()> {
+) -> io::Result<MarkOutcome> {
     command.env(RESERVATION_VAR, ticket.request.to_string());
     let read_idle_timeout = || {
         let settings = read_settings_files(&Environment::of_process())
@@ -96,17 +101,18 @@ pub(super) fn start_reservation_holder(
         control,
         leader: ProcessIdentity::from_pid(process::id()).ok_or_else(|| io::Error::other("/proc is not readable"))?,
         daemon,
+        gpu_ids,
         idle_timeout: idle_timeout.map_or(DEFAULT_IDLE_TIMEOUT, |timeout| timeout.0),
     };
     let (reader, writer) = io::pipe()?;
     let mut parent =
         config.build_hold_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let ready = parent.stdout.take().expect("stdout is piped").read_exact(&mut [0]);
+    let outcome = MarkOutcome::receive(parent.stdout.take().expect("stdout is piped"));
     parent.wait()?;
-    ready.map_err(|_| io::Error::other("the reservation holder did not start"))?;
+    let outcome = outcome.ok_or_else(|| io::Error::other("the reservation holder did not start"))?;
     // The duplicate stays open on purpose, and is not close-on-exec.
     fcntl(&writer, FcntlArg::F_DUPFD(RESERVATION_PIPE_FD_MIN))?;
-    Ok(())
+    Ok(outcome)
 }
 
 /// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
@@ -125,11 +131,16 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
         signal_hook::flag::register(signal, Arc::clone(&is_cancelled))?;
     }
     let mut job = JobProcesses::new(config.leader, config.ticket.request);
-    let mut holder = Holder::new(config.clone());
+    let (outcome, marks) = gpu_marks::take_all(&config.gpu_ids);
+    let mut holder = Holder::new(config.clone(), marks);
+    if outcome == MarkOutcome::Taken {
+        holder.release();
+        return outcome.send(io::stdout());
+    }
     if config.daemon.is_some() {
         holder.renew();
     }
-    io::stdout().write_all(b"\n")?;
+    outcome.send(io::stdout())?;
     while job.wait_and_check_running(RENEWAL_INTERVAL) {
         if holder.take_reached_time_limit() {
             holder.end_job(&job, TIME_LIMIT_SIGNAL);
@@ -146,6 +157,7 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
 
 struct Holder {
     config: ReservationHolderConfig,
+    marks: Vec<GpuMark>,
     started: Timestamp,
     renewed_at: Timestamp,
     command_seen_at: Timestamp,
@@ -154,11 +166,12 @@ struct Holder {
 }
 
 impl Holder {
-    fn new(config: ReservationHolderConfig) -> Self {
+    fn new(config: ReservationHolderConfig, marks: Vec<GpuMark>) -> Self {
         let now = clock::now();
         Self {
             wrong_gpu: WrongGpuCheck::new(now, config.ticket.devices),
             config,
+            marks,
             started: now,
             renewed_at: now,
             command_seen_at: now,
@@ -173,6 +186,7 @@ impl Holder {
     /// Returns how long the GPUs have been idle, if the daemon holds them.
     fn renew(&mut self) -> Option<Duration> {
         self.renewed_at = clock::now();
+        self.marks.iter().for_each(GpuMark::discard_probes);
         let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
         let age_seconds = u32::try_from(self.renewed_at.since(self.started).as_secs()).unwrap_or(u32::MAX);
         // Either of the two ends the whole job when it is signalled.
@@ -220,6 +234,8 @@ impl Holder {
 
     /// A daemon that misses this notices that the processes have ended.
     fn release(&mut self) {
+        // The marks go first, because the daemon may grant the GPUs again at once.
+        self.marks.clear();
         let client = Self::connect(self.config.daemon.as_ref());
         let _ = client.map(|mut daemon| daemon.release(self.config.ticket.request));
     }

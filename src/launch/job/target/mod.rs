@@ -6,6 +6,7 @@ mod channel;
 mod descendants;
 pub mod detach;
 mod ending;
+mod gpu_marks;
 mod hold;
 pub mod holder;
 mod host_watch;

@@ -126,9 +126,10 @@ fn hold_job(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> 
     });
     let time_limit_seconds = result.map_err(|error| match interruption {
         Some(end) => end,
-        None if spec.version >= 2 && (error.is_temporary() || matches!(error, TakeoverError::Expired)) => {
-            JobEnd::NotReserved(error.to_string())
+        None if spec.version >= 2 && matches!(error, TakeoverError::Expired | TakeoverError::TakenByOtherNetwork) => {
+            JobEnd::ResourcesTaken(error.to_string())
         }
+        None if spec.version >= 2 && error.is_temporary() => JobEnd::NotReserved(error.to_string()),
         None => JobEnd::SetupFailed(error.to_string()),
     })?;
     if let Some(seconds) = time_limit_seconds {

@@ -8,6 +8,7 @@ use std::{env, io, thread};
 
 use crossbeam::channel;
 
+use super::gpu_marks::{self, MarkOutcome};
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, JobControl, JobKind};
 use super::shell_warnings;
@@ -15,6 +16,7 @@ use crate::client::{Client, ClientError, DaemonSelector};
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::ticket::ReservationTicket;
+use crate::model::gpu_id::GpuId;
 use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
 use crate::os::process::background::JOB_ID_VAR;
@@ -34,6 +36,8 @@ const LOGIN_GRACE: Duration = Duration::from_secs(5);
 pub(crate) enum TakeoverError {
     #[error("the reservation expired before the login completed, and its resources are now taken")]
     Expired,
+    #[error("a job of another network on this host has just taken the GPUs")]
+    TakenByOtherNetwork,
     #[error("cannot hold the reservation: {0}")]
     Daemon(#[from] FindDaemonError),
     #[error("cannot hold the reservation: the host has no current metrics")]
@@ -57,6 +61,7 @@ struct FirstHold {
     reply: HoldReply,
     /// The job's GPUs, with their slot mask.
     gpus: Option<(u32, SelectedGpus)>,
+    gpu_ids: Vec<GpuId>,
 }
 
 /// Holds the job for this process and its descendants, and restricts `command` to its GPUs. `pause` sleeps between
@@ -73,7 +78,7 @@ pub(super) fn take_over_reservation(
         return Ok(hold_without_resources(ticket, control, command, warn));
     }
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
-    let FirstHold { daemon, reply, gpus } = loop {
+    let FirstHold { daemon, reply, gpus, gpu_ids } = loop {
         match try_hold_reservation(&ticket) {
             Err(error) if error.is_temporary() && clock::now() < deadline && pause(RETRY_DELAY) => {}
             result => break result?,
@@ -90,7 +95,11 @@ pub(super) fn take_over_reservation(
         ticket.devices = *held_gpu_mask;
     }
     let time_limit_seconds = ticket.time_limit_seconds();
-    holder::start_reservation_holder(ticket, control, Some(daemon), command, &warn)?;
+    match holder::start_reservation_holder(ticket, control, Some(daemon), gpu_ids, command, &warn)? {
+        MarkOutcome::Marked => {}
+        MarkOutcome::Taken => return Err(TakeoverError::TakenByOtherNetwork),
+        MarkOutcome::Failed => warn("cannot mark the GPUs; other networks on this host may reserve them too"),
+    }
     if let Some((_, devices)) = gpus {
         select_gpus(&devices, control.kind, command, warn)?;
     }
@@ -110,7 +119,7 @@ fn hold_without_resources(
         hold.daemon
     });
     let time_limit_seconds = ticket.time_limit_seconds();
-    if let Err(error) = holder::start_reservation_holder(ticket, control, daemon, command, &warn) {
+    if let Err(error) = holder::start_reservation_holder(ticket, control, daemon, Vec::new(), command, &warn) {
         warn(&format!("'peermon jobs' may not list this job: {error}"));
     }
     time_limit_seconds
@@ -173,6 +182,7 @@ pub(crate) fn exec_shell(
 fn try_hold_reservation(ticket: &ReservationTicket) -> Result<FirstHold, TakeoverError> {
     let (client, local_host) = ticket.daemon.find_and_connect()?;
     let daemon = DaemonAddress::of(&client)?;
+    let mut gpu_ids = if ticket.has_gpus() { gpu_marks::fetch_ids(client)? } else { Vec::new() };
     let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
     let gpu_mask = match reply.answer {
         Some(HoldReservationAnswer::Held { devices, .. }) => devices,
@@ -183,5 +193,6 @@ fn try_hold_reservation(ticket: &ReservationTicket) -> Result<FirstHold, Takeove
     };
     let select = || SelectedGpus::new(&local_host, gpu_mask, ticket.by_uuid).ok_or(TakeoverError::NoSample);
     let gpus = ticket.has_gpus().then(select).transpose()?.map(|devices| (gpu_mask, devices));
-    Ok(FirstHold { daemon, reply, gpus })
+    gpu_ids.retain(|id| id.mask() & gpu_mask != 0);
+    Ok(FirstHold { daemon, reply, gpus, gpu_ids })
 }

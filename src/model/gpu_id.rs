@@ -1,0 +1,75 @@
+//! Names of GPUs that all networks on a machine agree on, whatever their slots are.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Claim, OptionalFacts};
+
+/// The fact in which the sensor sends the ids to its daemon. It is never gossiped.
+const FACT_NUMBER: u32 = 63;
+
+/// A slot and a hash.
+const ENCODED_LEN: usize = 9;
+
+/// Two for each of 16 slots.
+const IDS_MAX: usize = 32;
+
+/// One name of a GPU. A GPU has several, because not every process can learn each of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GpuId {
+    /// The GPU's slot on this host.
+    pub slot: u8,
+    /// The hash of the name.
+    pub hash: u64,
+}
+
+impl GpuId {
+    /// The GPU's bit in a reservation.
+    #[must_use]
+    pub fn mask(self) -> u32 {
+        1 << self.slot
+    }
+
+    /// Encodes a list.
+    #[must_use]
+    pub fn encode_all(ids: &[Self]) -> Vec<u8> {
+        ids.iter().take(IDS_MAX).flat_map(|id| [id.slot].into_iter().chain(id.hash.to_be_bytes())).collect()
+    }
+
+    /// Returns `None` unless `bytes` is a result of [`GpuId::encode_all`].
+    #[must_use]
+    pub fn decode_all(bytes: &[u8]) -> Option<Vec<Self>> {
+        let (entries, []) = bytes.as_chunks::<ENCODED_LEN>() else { return None };
+        let decode = |&[slot, hash @ ..]: &[u8; ENCODED_LEN]| {
+            (u32::from(slot) < Claim::JOB_SLOT.ilog2()).then_some(Self { slot, hash: u64::from_be_bytes(hash) })
+        };
+        (entries.len() <= IDS_MAX).then(|| entries.iter().map(decode).collect())?
+    }
+
+    /// Adds `ids` to a sensor reading.
+    pub fn add_to_reading(ids: &[Self], reading: &mut OptionalFacts) {
+        if !ids.is_empty() {
+            reading.put(FACT_NUMBER, &Self::encode_all(ids));
+        }
+    }
+
+    /// The ids in a sensor reading. An older sensor sends none.
+    #[must_use]
+    pub fn from_reading(reading: &OptionalFacts) -> Vec<Self> {
+        reading.get(FACT_NUMBER).and_then(Self::decode_all).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_id_lists_are_rejected() {
+        let ids = vec![GpuId { slot: 0, hash: 1 }, GpuId { slot: 15, hash: u64::MAX }];
+        let bytes = GpuId::encode_all(&ids);
+        assert_eq!(GpuId::decode_all(&bytes), Some(ids));
+        for invalid in [bytes[1..].to_vec(), GpuId::encode_all(&[GpuId { slot: 16, hash: 1 }]), bytes.repeat(17)] {
+            assert_eq!(GpuId::decode_all(&invalid), None);
+        }
+    }
+}
