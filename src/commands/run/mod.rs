@@ -62,7 +62,7 @@ pub(super) fn launch_detached() -> io::Result<()> {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
         detached.adapt(&mut plan);
-        let reserver = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args)));
+        let reserver = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args))).already_accepted();
         signals = install_signal_relay(&plan)?;
         foreground::run(&plan, rank_mode(&args), launcher, reserver, &signals, &*detached)
     });

@@ -186,6 +186,11 @@ impl ReservationRequester {
         }
     }
 
+    /// Continues a request that was accepted earlier, so that a daemon that is down or has just restarted only delays it.
+    pub fn already_accepted(self) -> Self {
+        Self { has_waited: true, is_feasibility_known: true, ..self }
+    }
+
     pub fn job_id(&self) -> JobId {
         self.job.id
     }

@@ -2,14 +2,14 @@
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime};
 use std::{env, fs};
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::DaemonSelector;
+use crate::client::{DaemonLocation, DaemonSelector};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::frames::{self, ProcessSettings};
 use crate::launch::job::records::{JobRecord, Store};
@@ -70,6 +70,10 @@ impl Submission {
             is_attended: true,
             daemon: match &plan.daemon {
                 DaemonSelector::OfPort(port) => SavedDaemon::Port(port.to_string()),
+                // The runner has another directory.
+                DaemonSelector::At(DaemonLocation::Socket(socket)) if plan.daemon.shared_network_owner().is_none() => {
+                    SavedDaemon::Address(path::absolute(socket).as_ref().unwrap_or(socket).display().to_string())
+                }
                 DaemonSelector::At(location) => SavedDaemon::Address(location.to_string()),
             },
             process: plan.context.process,

@@ -1,0 +1,348 @@
+//! `peermon run --detach`, and what happens to its jobs when hosts, logins and disks fail.
+
+use super::lab::run_on_network;
+
+/// Runs a script with the functions of `detached.bash`.
+#[track_caller]
+pub fn run(script: &str) {
+    run_on_network(&format!("{}\n{script}", include_str!("detached.bash")));
+}
+
+#[test]
+fn detached_jobs_survive_logout_and_daemon_restarts() {
+    run(r#"
+start_ada_network 1 0
+log_in() { as_ada ssh -tt node4 "cd '$PWD'; /mnt/peermon run -p 4 --detach --gpu 1 -- ./job $1 >id" && cat id; }
+first=$(log_in 0) second=$(log_in 3)
+eventually has_started $first
+eventually has_no '^ssh '
+eventually has_no '^sshd'
+for host in 3 4; do restart_daemon $host; done
+eventually reserved
+has_state 1 $first running
+eventually has_state 1 $second waiting
+touch finish
+ends_with 0 $first
+ends_with 3 $second
+ran_once $first $second
+same "$(<peermon-$second.out)" $'started\nfinished'
+eventually has_no ' hold '
+"#);
+}
+
+#[test]
+fn waiting_job_runs_edited_code_with_saved_context() {
+    run(r#"
+start_ada_network 1
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+echo 'print("old")' >train.py
+id=$(umask 027; TOKEN=hunter2 submit --gpu 1 --env KEY=swordfish --log 'my log' -- python3 train.py)
+eventually pids_of "hold launch $id"
+has_no swordfish
+same "$(stat -c %a $RECORDS/queue/node2/$id)" 600
+cat >train.py <<END
+import os, time
+print(os.environ["TOKEN"], os.environ["KEY"], oct(os.umask(0)))
+time.sleep(300)
+END
+touch finish
+eventually grep -qsx 'hunter2 swordfish 0o27' 'my log'
+same "$(stat -c %a 'my log')" 640
+same "$(find $RECORDS/queue -name "$id*")" ''
+on 2 peermon cancel $id
+has_state 2 $id cancelled
+available
+"#);
+}
+
+#[test]
+fn waiting_jobs_stall_when_submitting_host_reboots() {
+    run(r#"
+start_ada_network 1
+running=$(submit --gpu 1 -- ./job)
+eventually has_started $running
+first=$(submit --gpu 1 -- ./job) second=$(submit --gpu 1 -- ./job)
+reboot 2
+eventually has_hosts 1
+has_state 1 $running running
+eventually is_stalled $first
+touch finish
+eventually has_state 1 $running done
+exits 1 '' has_started $first
+has_state 2 $second stalled
+grep -q 'resumed 2 stalled jobs' $LAB_DIR/jobs.log
+for id in $first $second; do ends_with 0 $id; done
+ran_once $running $first $second
+"#);
+}
+
+#[test]
+fn job_is_lost_when_its_host_reboots() {
+    run(r#"
+start_ada_network 1
+crashed=$(submit --gpu 1 -- ./job)
+eventually has_started $crashed
+reboot 3
+eventually has_state 2 $crashed lost
+ends_with 255 $crashed
+# An orderly shutdown begins with TERM.
+stopped=$(submit --gpu 1 -- ./job)
+eventually has_started $stopped
+kill $(pids_of 'hold supervise$')
+ends_with 255 $stopped
+has_state 2 $stopped lost
+available
+ran_once $crashed $stopped
+"#);
+}
+
+#[test]
+fn detached_job_works_without_shared_home() {
+    run(r#"
+PRIVATE_HOMES=3 start_ada_network 2
+on 3 install -d -o ada $ADA/only-here
+id=$(submit --gpu 1 --chdir $ADA/only-here -- sh -c 'pwd; exit 4')
+ends_with 4 $id
+same "$(on 2 peermon logs $id)" $ADA/only-here
+cancelled=$(submit --gpu 1 -- ./job) killed=$(submit --gpu 1 -- ./job)
+for id in $cancelled $killed; do eventually has_started $id; done
+on 2 peermon cancel $cancelled
+has_state 2 $cancelled cancelled
+kill -9 $(ps -o ppid= -p $(<pid.$killed))
+ends_with 255 $killed
+eventually all_ended pid.*
+"#);
+}
+
+#[test]
+fn mistakes_fail_at_submission() {
+    run(r#"
+start_ada_network 1
+exits 125 'no host can satisfy' submit --gpu 2 -- true
+exits 125 'cannot change to directory /missing on node3' submit --chdir /missing -- true
+exits 127 'command not found on node3' submit -- no-such-program
+exits 126 'cannot execute' submit -- /etc/passwd
+exits 125 'cannot write the log /etc/log' submit --log /etc/log -- true
+same "$(on 2 peermon jobs --json | grep -c '"id"')" 0
+# A loop logs in once, and a remembered login hides no mistake.
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+logins=$(grep -c Accepted $LAB_DIR/sshd-3.log)
+for program in true false ./job; do submit --gpu 1 -- $program; done
+same "$(grep -c Accepted $LAB_DIR/sshd-3.log)" $logins
+exits 127 'command not found' submit --gpu 1 -- no-such-program
+exits 125 'reserved or busy' submit --gpu 1 --no-wait -- true
+late=$(submit --gpu 1 --wait 1 -- true)
+ends_with 125 $late
+grep -q 'timed out' $LAB_DIR/stderr.log
+"#);
+}
+
+#[test]
+fn password_login_waits_in_the_foreground() {
+    run(r#"
+start_ada_network 1
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+start_sshd 3 -o PubkeyAuthentication=no
+rm -r $RECORDS/queue/node2/logins
+type_password() { eventually grep -qs password: screen && echo secret && eventually test -s id; }
+type_password | on 2 script -qefc 'peermon run --detach --gpu 1 -- sh -c "sleep 2; exit 5" >id' screen &
+eventually grep -qs 'needs a password.*waits until the job has started' screen
+eventually grep -q 'waiting:' screen
+touch finish
+wait $!
+ends_with 5 "$(<id)"
+"#);
+}
+
+#[test]
+fn forwarded_agent_is_used_only_in_the_foreground() {
+    run(r#"
+start_ada_network 0 0
+eval "$(as_ada ssh-agent)"
+as_ada ssh-add -q
+rm $ADA/.ssh/id_ed25519
+log_in() { as_ada ssh -A node4 "cd '$PWD'; /mnt/peermon run -p 4 --detach $1 -- ./job"; }
+exits 0 'needs your forwarded ssh agent' log_in '' >single
+exits 0 'needs your forwarded ssh agent' log_in '-n 2' >ranks
+kill $SSH_AGENT_PID
+for id in $(cat single ranks); do eventually has_state 2 $id running; done
+touch finish
+for id in $(cat single ranks); do ends_with 0 $id; done
+"#);
+}
+
+#[test]
+fn refused_login_stalls_jobs_until_user_returns() {
+    run(r#"
+start_ada_network 1
+eval "$(as_ada ssh-agent)"
+as_ada ssh-add -q
+mv $ADA/.ssh/id_ed25519 $ADA/key
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+ids=$(for _ in {1..6}; do submit --gpu 1 -- ./job; done)
+kill $SSH_AGENT_PID
+touch finish
+for id in $ids; do eventually is_stalled $id; done
+job_field 1 $id reason | grep -q 'ssh to node3 failed.*agent is gone'
+eventually has_no ' hold '
+same "$(grep -c 'closed by authenticating user' $LAB_DIR/sshd-3.log)" 1
+eval "$(as_ada ssh-agent)"
+as_ada ssh-add -q $ADA/key
+exits 0 'resumed 6 stalled jobs' on 2 peermon jobs
+for id in $ids; do ends_with 0 $id; done
+ran_once $ids
+"#);
+}
+
+#[test]
+fn kill_user_processes_requires_lingering() {
+    run(r#"
+mount -t tmpfs tmpfs /var/lib
+mkdir -p /var/lib/systemd/linger
+start_ada_network 0
+kill_user_processes
+in_session() { on 2 sh -c 'mount --bind /tmp/session_cgroup /proc/$$/cgroup; exec "$@"' sh "$@"; }
+exits 125 "run 'loginctl enable-linger'" in_session peermon run --detach -- true
+same "$(on 2 peermon jobs --json | grep -c '"id"')" 0
+# On the target, root moves each login into the session.
+cat >$ADA/.bashrc <<'END'
+PATH=/tmp/bin:$PATH
+echo $$ >/tmp/logins
+until grep -q session /proc/$$/cgroup; do sleep 0.05; done
+END
+mkfifo -m 666 /tmp/logins
+while read -r pid </tmp/logins; do on 3 mount --bind /tmp/session_cgroup /proc/$pid/cgroup; done &
+rm -r $RECORDS/queue/node2/logins
+exits 125 'ssh node3 loginctl enable-linger' submit -- true
+touch /var/lib/systemd/linger/ada
+id=$(in_session peermon run --detach -- sh -c 'exit 6')
+ends_with 6 $id
+grep -q '^node2 --user --scope .* hold runner' /tmp/scopes
+grep -q '^node3 --user --scope .* hold supervise' /tmp/scopes
+"#);
+}
+
+#[test]
+fn target_with_older_peermon_is_avoided() {
+    run(r#"
+start_ada_network 0 0
+set_load 4 2
+cat >/tmp/older <<'END'
+#!/bin/sh
+[ "$2" = protocol ] && echo peermon-hold-1. || touch /tmp/older-was-used
+END
+chmod +x /tmp/older
+on 3 mount --bind /tmp/older /mnt/peermon
+exits 125 'no current peermon on node3 that can keep a detached job' submit --exclude node4 -- true
+best_is_node3() { [ "$(on 2 peermon query | head -1)" = node3 ]; }
+eventually best_is_node3
+exits 0 'no current peermon on node3' submit -- ./job >id
+eventually has_started "$(<id)"
+same "$(cat runs.*)" node4
+test ! -e /tmp/older-was-used
+"#);
+}
+
+#[test]
+fn multi_host_job_depends_on_its_coordinator() {
+    run(r#"
+start_ada_network 1 1
+# Each rank has its own files.
+sed -i 's/pid.$PEERMON_JOB_ID/&.$PEERMON_RANK/' job
+start_ranks() {
+    id=$(submit -n 2 --gpu 1 --lost-after 3 "$@" -- ./job 7)
+    has_both_ranks() { [ "$(grep -sc started peermon-$id.out)" = 2 ]; }
+    eventually has_both_ranks
+}
+start_ranks
+on 2 peermon cancel $id
+has_state 2 $id cancelled
+start_ranks --time 2s
+ends_with 124 $id
+has_state 2 $id timeout
+start_ranks
+kill -9 $(pids_of "hold launch $id")
+ends_with 255 $id
+start_ranks
+reboot 2
+eventually all_ended pid.*
+eventually has_hosts 2
+has_state 2 $id lost
+start_ranks
+touch finish
+ends_with 7 $id
+grep -qx 'node4: started' peermon-$id.out
+"#);
+}
+
+#[test]
+fn full_disk_at_submission_queues_nothing() {
+    run(r#"
+start_ada_network 0
+as_ada mkdir -p $RECORDS
+on 2 mount -t tmpfs -o size=256k,uid=2000 tmpfs $RECORDS
+on 2 sh -c "cat /dev/zero >$RECORDS/filler" 2>/dev/null || true
+exits 125 'No space left' submit --no-wait -- ./job
+# Each attempt has one more page, so each write fails in turn.
+until submit -- ./job >id 2>error; do
+    grep -q 'No space left' error
+    same "$(<id)$(on 2 find $RECORDS -type f ! -name filler ! -name 'checked-*')" ''
+    on 2 truncate -s -4096 $RECORDS/filler
+done
+same "$(on 2 peermon jobs --json | grep -o '"id"' | wc -l)" 1
+on 2 rm $RECORDS/filler
+touch finish
+eventually has_state 2 "$(<id)" done
+same "$(cat runs.*)" node3
+"#);
+}
+
+#[test]
+fn full_log_disk_is_reported() {
+    run(r#"
+start_ada_network 0
+id=$(submit --log /dev/full -- echo result)
+ends_with 0 $id
+job_field 2 $id reason | grep -q 'the log is incomplete: No space left'
+"#);
+}
+
+#[test]
+fn submission_above_the_limit_is_refused() {
+    run(r#"
+start_ada_network 1
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+# The limit counts saved jobs. Real ones would take minutes to submit.
+(cd $RECORDS/queue/node2 && printf '%s\n' aaaaa{a..z}{a..z}{a..z}.stalled | head -9999 | xargs touch)
+last=$(submit --gpu 1 -- ./job)
+exits 125 'already have 10000 jobs waiting' submit --gpu 1 -- ./job
+on 2 peermon cancel $last
+submit --gpu 1 -- ./job
+"#);
+}
+
+#[test]
+fn unreadable_jobs_are_left_alone() {
+    run(r#"
+start_ada_network 1
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+newer=$(submit --gpu 1 -- ./job) damaged=$(submit --gpu 1 -- ./job) intact=$(submit --gpu 1 -- ./job)
+kill -9 $(pids_of 'hold runner')
+eventually has_no 'hold launch'
+sed -i 's/"version": 1/"version": 99/' $RECORDS/$newer/job.json
+cp $RECORDS/$newer/job.json before
+truncate -s 100 $RECORDS/queue/node2/$damaged
+touch finish
+ends_with 0 $intact
+job_field 1 $damaged reason | grep -q 'cannot read its saved command'
+grep -q "$newer.*newer peermon" $LAB_DIR/jobs.log
+cmp before $RECORDS/$newer/job.json
+same "$(ls runs.* | wc -l)" 2
+"#);
+}
