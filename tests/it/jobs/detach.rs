@@ -26,7 +26,8 @@ fn wait_for_file(cluster: &Cluster, name: &str, is_complete: impl Fn(&str) -> bo
 #[test]
 fn queued_jobs_start_after_their_submitters_exit() {
     let cluster = Cluster::start(&[1]);
-    let script = "echo out; echo error >&2; cat; timeout 60 sh -c 'until [ -e finish ]; do sleep 0.1; done'; echo first >>order";
+    let script =
+        "echo out; echo error >&2; cat; timeout 60 sh -c 'until [ -e finish ]; do sleep 0.1; done'; echo first >>order";
     let first = submit(&cluster, "--gpu 1", script);
     wait_for_file(&cluster, &format!("peermon-{first}.out"), |log| log == "out\nerror\n");
     submit(&cluster, "--gpu 1 --log order --env WORD=second", "echo $WORD $PYTHONUNBUFFERED");
@@ -51,6 +52,9 @@ fn rejected_submission_prints_no_id() {
         ("-t", "--detach"),
     ] {
         let outcome = cluster.run(&format!("run --detach {options}"), "touch started");
-        assert!(outcome.code == Some(125) && outcome.stdout.is_empty() && outcome.stderr.contains(message), "{outcome:?}");
+        assert!(
+            outcome.code == Some(125) && outcome.stdout.is_empty() && outcome.stderr.contains(message),
+            "{outcome:?}"
+        );
     }
 }

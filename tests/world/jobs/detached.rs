@@ -31,6 +31,24 @@ eventually has_no ' hold '
 }
 
 #[test]
+fn queued_jobs_keep_their_order_through_an_outage() {
+    run(r#"
+start_ada_network 1
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+ids=$(for number in {1..12}; do submit --gpu 1 -- sh -c "echo $number >>order"; done)
+stop_daemon 2 KILL
+kill -9 $(pids_of 'hold launch')
+touch finish
+sleep 2
+start_daemon 2
+eventually has_hosts 1
+on 2 peermon wait --timeout 100 $ids
+same "$(<order)" "$(seq 12)"
+"#);
+}
+
+#[test]
 fn waiting_job_runs_edited_code_with_saved_context() {
     run(r#"
 start_ada_network 1
