@@ -18,6 +18,7 @@
 mod aliases;
 mod discover;
 mod holding;
+mod job_list;
 pub(crate) mod notifications;
 mod queue;
 
@@ -274,6 +275,7 @@ impl Client {
             | Reply::Claimed(_)
             | Reply::Held(_)
             | Reply::Queue(_)
+            | Reply::Jobs(_)
             | Reply::GpuProcesses(_)
             | Reply::GpuIds(_)
             | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),

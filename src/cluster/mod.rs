@@ -6,6 +6,7 @@
 pub mod auth;
 pub mod gossip;
 pub mod history;
+pub mod job_list;
 pub mod membership;
 mod rate_limit;
 pub mod session;

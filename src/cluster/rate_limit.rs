@@ -43,6 +43,12 @@ impl TokenBucket {
         is_granted
     }
 
+    /// The number of tokens that can be taken now.
+    pub fn available(&mut self, now: Timestamp) -> u32 {
+        self.refill(now);
+        self.tokens
+    }
+
     /// Whether the bucket is full, and so equivalent to a new one.
     pub fn is_full(&mut self, now: Timestamp) -> bool {
         self.refill(now);

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use crossbeam::channel::Sender;
 
+use super::net::job_list::ListingCall;
 use super::store::drain::DrainRecord;
 use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
@@ -23,6 +24,8 @@ pub(super) enum CoreCommand {
     ExternalFacts(FactSource, OptionalFacts),
     /// A client's reservation request.
     Reservation(ReservationCall),
+    /// A client asks for the job list.
+    ListJobs(ListingCall),
     /// The host was drained or undrained.
     Drained(Option<DrainRecord>),
     /// Local clients placed this many jobs on these hosts.

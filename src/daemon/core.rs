@@ -19,6 +19,7 @@ use super::files::ConfigFilesInUse;
 use super::gpu_marks::GpuMarks;
 use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
+use super::net::job_list::JobListService;
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
 use super::notify;
@@ -104,9 +105,10 @@ impl CoreThread {
         let mut housekeeping = HousekeepingSchedule::new(clock::now(), self.settings.interval.get());
         let (sockets, waker) = (Arc::clone(&self.transport.sockets), Arc::clone(&self.waker));
         let descriptors: Vec<BorrowedFd<'_>> = sockets.descriptors().chain([waker.as_fd()]).collect();
+        let mut job_lists = JobListService::new(clock::now());
         let mut poller = create_poller(&descriptors, file_limit);
         loop {
-            let ready = poller.wait(self.poll_timeout(&housekeeping));
+            let ready = poller.wait(self.poll_timeout(&housekeeping, &job_lists));
             let (is_woken, has_errors) = (ready.has_input(descriptors.len() - 1), ready.has_errors);
             if is_woken {
                 waker.clear();
@@ -123,6 +125,9 @@ impl CoreThread {
                     CoreCommand::ReloadFinished(result) => self.finish_reload(&mut housekeeping, result),
                     CoreCommand::ExternalFacts(source, facts) => self.record_external_facts(source, &facts),
                     CoreCommand::Reservation(call) => self.reservations.handle_call(&mut self.transport, call),
+                    CoreCommand::ListJobs(call) => {
+                        job_lists.start(&self.transport.membership, call, self.shares_user_names())
+                    }
                     CoreCommand::Drained(drain_record) => {
                         self.drain_record = drain_record;
                         self.transport.handle_input(NodeInput::LocalStateChanged);
@@ -156,6 +161,8 @@ impl CoreThread {
             self.run_housekeeping(&mut housekeeping);
             self.reservations.run(&mut self.transport);
             self.update_gpu_marks();
+            let shares_user_names = self.shares_user_names();
+            job_lists.run(&mut self.transport, shares_user_names);
             self.poll_sensors();
             while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
                 self.send_snapshot(request);
@@ -163,14 +170,19 @@ impl CoreThread {
         }
     }
 
+    fn shares_user_names(&self) -> bool {
+        self.settings.user_sharing.share_count && self.settings.user_sharing.share_names
+    }
+
     /// The time until the next timer that needs a wake-up of its own.
-    fn poll_timeout(&self, housekeeping: &HousekeepingSchedule) -> PollTimeout {
+    fn poll_timeout(&self, housekeeping: &HousekeepingSchedule, job_lists: &JobListService) -> PollTimeout {
         let now = clock::now();
         let is_reload_requested = self.reload_requested.load(Ordering::Relaxed);
         let deadlines = [
             Some(housekeeping.next_address_scan_time),
             self.reservations.deadline(&self.transport),
             self.gpu_marks.deadline(&self.transport),
+            job_lists.deadline(),
             self.history.as_ref().map(HistorySampleSender::deadline),
             is_reload_requested.then_some(housekeeping.next_reload_time),
             // An overdue notification is waiting for the client thread.
@@ -184,8 +196,8 @@ impl CoreThread {
     }
 
     fn update_gpu_marks(&mut self) {
-        let sharing = self.settings.user_sharing;
-        self.gpu_marks.update(&mut self.transport, sharing.share_count && sharing.share_names);
+        let shares_user_names = self.shares_user_names();
+        self.gpu_marks.update(&mut self.transport, shares_user_names);
     }
 
     /// Starts a sample if one is due, and publishes a finished one.

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use super::claim::{Claim, ClaimAnswer, DetailedAnswer, DetailedClaim};
 use super::history::BackfillMessage;
+use super::job_list::JobListMessage;
 use super::node::{NodeId, PublicKey, SessionId, Version};
 use super::record::Record;
 use super::time::{Age, Aged, Timestamp};
@@ -148,6 +149,8 @@ pub enum Message {
     DetailedClaims(Vec<DetailedClaim>),
     /// The reply to [`Message::DetailedClaims`].
     DetailedAnswers(Vec<DetailedAnswer>),
+    /// The job list protocol. Sent only to hosts that advertise fair queueing.
+    JobList(JobListMessage),
 }
 
 impl Message {
@@ -169,6 +172,7 @@ impl Message {
             Self::Past(backfill) => backfill.as_bytes().len(),
             Self::DetailedClaims(claims) => size_of_val(claims.as_slice()),
             Self::DetailedAnswers(answers) => size_of_val(answers.as_slice()),
+            Self::JobList(JobListMessage::Reply(chunk)) => chunk.bytes.len(),
             _ => 0,
         };
         size_of::<Self>() + payload_size + self.records().iter().map(record_size).sum::<usize>()
@@ -196,6 +200,7 @@ impl Message {
             | Self::DetailedClaims(_)
             | Self::Claimed { .. }
             | Self::DetailedAnswers(_)
+            | Self::JobList(_)
             | Self::Past(_) => &[],
         }
     }
@@ -221,6 +226,7 @@ impl Message {
             | Self::DetailedClaims(_)
             | Self::Claimed { .. }
             | Self::DetailedAnswers(_)
+            | Self::JobList(_)
             | Self::Past(_) => None,
         }
     }
@@ -248,6 +254,7 @@ impl Message {
             | Self::Answer { .. }
             | Self::Claimed { .. }
             | Self::DetailedAnswers(_)
+            | Self::JobList(JobListMessage::Reply(_))
             | Self::Past(BackfillMessage::Told(_)) => true,
             Self::Handover { .. }
             | Self::Bundle { .. }
@@ -260,6 +267,7 @@ impl Message {
             | Self::YourVersion { .. }
             | Self::Claim(_)
             | Self::DetailedClaims(_)
+            | Self::JobList(JobListMessage::Request(_))
             | Self::Past(BackfillMessage::Asked(_)) => false,
         }
     }

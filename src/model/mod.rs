@@ -19,6 +19,8 @@ mod history;
 mod id_map;
 #[doc(hidden)]
 pub mod job;
+#[doc(hidden)]
+pub mod job_list;
 mod message;
 mod metadata;
 mod networks;

@@ -13,10 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
 pub use super::table::{EncodedRow, RowWithCurrentValues};
-use super::{claim, first_release, hold, queue, table};
+use super::{claim, first_release, hold, job_list, queue, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::gpu_id::GpuId;
+use crate::model::job::JobList;
+use crate::model::job_list::JobScope;
 use crate::model::reservation::{
     GpuProcess, HoldReservationAnswer, HoldReservationRequest, ProcessToken, QueueReply, QueueRequest,
     SubscriptionTopic,
@@ -64,6 +66,13 @@ pub enum Request {
     GpuIds,
     /// Queues, reserves or holds a job.
     Queue(QueueRequest),
+    /// Asks for the network's jobs. The client repeats it until the list is ready.
+    Jobs {
+        /// A random number that identifies the listing.
+        ticket: u64,
+        /// The jobs to list.
+        scope: JobScope,
+    },
 }
 
 /// A request to stop sending new work to a host.
@@ -130,6 +139,8 @@ pub enum Reply {
     Queue(QueueReply),
     /// To [`Request::GpuIds`].
     GpuIds(Vec<GpuId>),
+    /// To [`Request::Jobs`]; `None`: the list is not ready yet.
+    Jobs(Option<Box<JobList>>),
     /// The request was not understood or not granted.
     Refused(String),
 }
@@ -188,6 +199,7 @@ mod request {
     pub const GPU_PROCESSES: u64 = 21;
     pub const SUBSCRIBE_TURNS: u64 = 22;
     // `queue` defines 23 to 28.
+    pub const JOBS: u64 = 30;
     pub const PLACE_ON_BEST: u64 = 36;
     pub const GPU_IDS: u64 = 34;
 }
@@ -205,6 +217,7 @@ mod reply {
     pub const HOLD_RESERVATION_ANSWER: u64 = 16;
     pub const GPU_PROCESSES: u64 = 17;
     // `queue` defines 22 to 26.
+    pub const JOBS: u64 = 30;
     pub const PLACED_ON: u64 = 36;
     pub const GPU_IDS: u64 = 34;
 }
@@ -243,6 +256,10 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Subscribe(SubscriptionTopic::Queue(ProcessToken(token))) => {
             frame(1, request::SUBSCRIBE_TURNS, |out| out.uint(*token))
         }
+        Request::Jobs { ticket, scope } => frame(2, request::JOBS, |out| {
+            out.uint(*ticket);
+            job_list::write_scope(out, *scope);
+        }),
         Request::Queue(request) => queue::encode_request(request),
         Request::SubmitGpuProcesses(processes) => {
             frame(1, request::SUBMIT_GPU_PROCESSES, |out| hold::write_processes(out, processes))
@@ -315,6 +332,9 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::SUBSCRIBE_TURNS => {
             fields.read(1, |reader| Ok(Request::Subscribe(SubscriptionTopic::Queue(ProcessToken(reader.uint()?)))))
         }
+        request::JOBS => {
+            fields.read(2, |reader| Ok(Request::Jobs { ticket: reader.uint()?, scope: job_list::read_scope(reader)? }))
+        }
         kind => queue::decode_request(kind, fields).map(Request::Queue),
     }
 }
@@ -334,6 +354,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
             frame(hold::ANSWER_FIELD_COUNT, reply::HOLD_RESERVATION_ANSWER, |out| hold::write_answer(out, *answer))
         }
         Reply::GpuProcesses(processes) => frame(1, reply::GPU_PROCESSES, |out| hold::write_processes(out, processes)),
+        Reply::Jobs(list) => frame(1, reply::JOBS, |out| out.serde_value(list)),
         Reply::Queue(reply) => queue::encode_reply(reply),
         Reply::GpuIds(ids) => frame(1, reply::GPU_IDS, |out| out.bytes(&GpuId::encode_all(ids))),
         Reply::Ack => frame(0, reply::ACK, |_| {}),
@@ -384,6 +405,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::RESERVATION_ANSWER => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),
         reply::DIAGNOSTICS => fields.read(1, |reader| Ok(Reply::Checkup(reader.serde_value()?))),
+        reply::JOBS => fields.read(1, |reader| Ok(Reply::Jobs(reader.serde_value()?))),
         kind => queue::decode_reply(kind, fields).map(Reply::Queue),
     }
 }

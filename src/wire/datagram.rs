@@ -4,9 +4,10 @@ use crate::model::{Age, Aged, BackfillMessage, Inquiry, KnownVersion, Message, N
 
 use super::limits::{GROUP_BITS_MAX, PLAINTEXT_MAX};
 use super::split::{ListFormat, split};
-use super::{claim, record};
+use super::{claim, job_list, record};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::job_list::JobListMessage;
 
 pub use super::record::{MetadataError, check_metadata};
 
@@ -59,8 +60,10 @@ mod kind {
     pub const BACKFILL_REPLY: u64 = 20;
     pub const DETAILED_CLAIMS: u64 = 21;
     pub const DETAILED_ANSWERS: u64 = 22;
+    pub const JOB_LIST_REQUEST: u64 = 23;
+    pub const JOB_LIST_CHUNK: u64 = 24;
     /// The highest code that this version knows.
-    pub const LAST: u64 = DETAILED_ANSWERS;
+    pub const LAST: u64 = JOB_LIST_CHUNK;
 }
 
 /// Encodes `message` as one or more plaintexts of at most `max` bytes each. Long lists are split, in order, over
@@ -132,6 +135,16 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
         Message::DetailedAnswers(answers) => {
             encode_list(start_message(1, kind::DETAILED_ANSWERS, |_| {}), max, answers, claim::ANSWER_LIST_FORMAT)
         }
+        Message::JobList(JobListMessage::Request(request)) => {
+            encode_as_single_datagram(job_list::REQUEST_FIELD_COUNT, kind::JOB_LIST_REQUEST, |out| {
+                job_list::write_request(out, request)
+            })
+        }
+        Message::JobList(JobListMessage::Reply(chunk)) => {
+            encode_as_single_datagram(job_list::CHUNK_FIELD_COUNT, kind::JOB_LIST_CHUNK, |out| {
+                job_list::write_chunk(out, chunk)
+            })
+        }
         Message::Past(BackfillMessage::Asked(bytes)) => {
             encode_as_single_datagram(1, kind::BACKFILL_REQUEST, |out| out.bytes(bytes))
         }
@@ -186,6 +199,12 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         }
         (kind::DETAILED_ANSWERS, 1) => {
             Message::DetailedAnswers(reader.bounded_list(PLAINTEXT_MAX, claim::read_detailed_answer)?)
+        }
+        (kind::JOB_LIST_REQUEST, job_list::REQUEST_FIELD_COUNT) => {
+            Message::JobList(JobListMessage::Request(job_list::read_request(reader)?))
+        }
+        (kind::JOB_LIST_CHUNK, job_list::CHUNK_FIELD_COUNT) => {
+            Message::JobList(JobListMessage::Reply(job_list::read_chunk(reader)?))
         }
         (kind::BACKFILL_REQUEST, 1) => Message::Past(BackfillMessage::Asked(reader.bytes()?.into())),
         (kind::BACKFILL_REPLY, 1) => Message::Past(BackfillMessage::Told(reader.bytes()?.into())),

@@ -8,6 +8,7 @@ pub mod client;
 pub mod datagram;
 mod first_release;
 mod hold;
+pub mod job_list;
 pub mod legacy;
 #[cfg(test)]
 mod malformed_tests;

@@ -134,6 +134,7 @@ fn memory_usage(message: &Message) -> usize {
             | Message::YourVersion { .. }
             | Message::Claim(_)
             | Message::Claimed { .. }
+            | Message::JobList(_)
             | Message::Past(_) => 0,
         }
 }

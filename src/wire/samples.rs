@@ -12,6 +12,7 @@ use super::limits::{
 };
 use crate::facts::{HostFacts, Load};
 pub(super) use crate::model::cbor::decode_hex;
+use crate::model::job_list::{CHUNK_BYTES_MAX, Chunk, ChunkRequest, JobListMessage, JobScope, Viewer};
 use crate::model::{
     Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
     DaemonStatus, Departure, Endpoint, FileInUse, HistoryQuery, HostMetadata, HostName, HostState, HostView, Inquiry,
@@ -340,8 +341,21 @@ pub fn messages() -> impl Strategy<Value = Message> {
             let bytes = bytes.into();
             Message::Past(if is_request { BackfillMessage::Asked(bytes) } else { BackfillMessage::Told(bytes) })
         }),
+        arbitrary_job_list_message().prop_map(Message::JobList),
     ];
     prop_oneof![2 => relay_messages, 5 => list_messages, 2 => anti_entropy_messages, 3 => control_messages]
+}
+
+fn arbitrary_job_list_message() -> impl Strategy<Value = JobListMessage> {
+    let bytes = vec(any::<u8>(), 0..=usize::from(CHUNK_BYTES_MAX));
+    (0..3, arbitrary_u64(), arbitrary_u32(), bytes).prop_map(|(kind, query, offset, bytes)| {
+        let viewer = Viewer { name: Some("ada".to_owned()), scope: JobScope::ALL[bytes.len() % JobScope::ALL.len()] };
+        match kind {
+            0 => JobListMessage::Request(ChunkRequest { query, viewer: Some(viewer), offset: 0, length: 256 }),
+            1 => JobListMessage::Request(ChunkRequest { query, viewer: None, offset, length: bytes.len() as u16 }),
+            _ => JobListMessage::Reply(Chunk { query, serial: !offset, total: offset / 2, offset, bytes }),
+        }
+    })
 }
 
 fn arbitrary_host_view() -> impl Strategy<Value = HostView> {

@@ -101,7 +101,7 @@ impl Lab {
                     let keys = self.new_session_keys();
                     self.hosts[host].member.start_session(self.now, keys);
                 }
-                IoAction::Event(_) | IoAction::Backfill(..) => {}
+                IoAction::Event(_) | IoAction::Backfill(..) | IoAction::JobList(..) => {}
             }
         }
     }

@@ -47,6 +47,7 @@ const LAYERS: &[Layer] = &[
             "cluster::session",
         ],
     ),
+    ("cluster::job_list", Kind::Pure, &["model", "wire", "cluster::rate_limit"]),
     ("cluster::history", Kind::Pure, &["model", "model::cbor", "facts"]),
     (
         "cluster::sim",
@@ -76,6 +77,7 @@ const LAYERS: &[Layer] = &[
             "cluster::gossip",
             "cluster::session",
             "cluster::membership",
+            "cluster::job_list",
             "cluster::history",
             "config",
         ],

@@ -31,6 +31,7 @@ use crate::model::{
     Timestamp,
 };
 
+use crate::model::job_list::JobListMessage;
 use crate::model::reservation::SubscriptionTopic;
 use crate::scheduler::reservation::endpoint::ReservationEndpoint;
 use unsent::UnsentMessages;
@@ -74,6 +75,8 @@ pub enum IoAction {
     Event(Event),
     /// A history backfill message arrived. History is kept outside the membership; reply with [`Membership::send`].
     Backfill(NodeId, BackfillMessage),
+    /// A message of the job list protocol arrived, which also runs outside the membership.
+    JobList(NodeId, JobListMessage),
 }
 
 /// Encrypted datagrams to send.
@@ -120,6 +123,7 @@ enum QueuedAction {
     /// The session is exhausted.
     SessionExhausted,
     Backfill(NodeId, BackfillMessage),
+    JobList(NodeId, JobListMessage),
 }
 
 /// One host's part in the network.
@@ -367,6 +371,9 @@ impl Membership {
                 self.queue
                     .extend(reply.map(|message| QueuedAction::Output(local_address, NodeOutput::Send { to, message })));
             }
+            (Some(sender_id), Message::JobList(message)) => {
+                self.queue.push_back(QueuedAction::JobList(sender_id, message.clone()))
+            }
             (Some(sender_id), Message::Past(backfill)) => {
                 self.queue.push_back(QueuedAction::Backfill(sender_id, backfill.clone()))
             }
@@ -428,6 +435,14 @@ impl Membership {
         self.queue.push_back(QueuedAction::Output(None, NodeOutput::Send { to, message }));
     }
 
+    /// Starts a handshake with member `id`, unless one has been completed.
+    pub fn verify_member(&mut self, now: Timestamp, id: NodeId) {
+        if !self.session.is_member_verified(id) {
+            let hellos = self.session.build_hellos_for_member(now, id);
+            self.queue.extend(hellos.map(hello_transmission).map(QueuedAction::Transmission));
+        }
+    }
+
     /// Returns the next action, if any.
     pub fn poll(&mut self, now: Timestamp) -> Option<IoAction> {
         self.poll_with_rewrite(now, |_, message| message)
@@ -447,6 +462,7 @@ impl Membership {
                 }
                 QueuedAction::Transmission(_) => {}
                 QueuedAction::SessionExhausted => self.handle_input(now, NodeInput::SessionExhausted),
+                QueuedAction::JobList(sender_id, message) => return Some(IoAction::JobList(sender_id, message)),
                 QueuedAction::Backfill(sender_id, backfill) => return Some(IoAction::Backfill(sender_id, backfill)),
                 QueuedAction::Output(local_address, output) => match output {
                     NodeOutput::Send { .. } | NodeOutput::Hello { .. } if self.is_messaging_disabled => {}

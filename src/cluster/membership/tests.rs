@@ -105,7 +105,7 @@ impl HostPair {
                     self.key_seed += 1;
                     self.hosts[host].start_session(self.now, SessionKeys::generate([self.key_seed; 32], true));
                 }
-                IoAction::Event(_) | IoAction::Backfill(..) => {}
+                IoAction::Event(_) | IoAction::Backfill(..) | IoAction::JobList(..) => {}
             }
         }
     }

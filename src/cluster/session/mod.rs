@@ -225,12 +225,17 @@ impl Session {
     /// the member's session, or the data does not exceed what came from there. Otherwise a key holder could direct the
     /// whole network's traffic at any address.
     pub fn may_send_to_member(&mut self, id: NodeId, encrypted: &EncryptedDatagrams) -> bool {
-        let is_verified = self.senders.member(id).is_some_and(|peer| peer.is_verified);
-        is_verified
+        self.is_member_verified(id)
             || encrypted
                 .datagrams
                 .iter()
                 .all(|datagram| self.addresses.try_consume_allowance(encrypted.to.ip(), datagram.len()))
+    }
+
+    /// Whether the address of member `id` has answered a hello in the member's session.
+    #[must_use]
+    pub fn is_member_verified(&self, id: NodeId) -> bool {
+        self.senders.member(id).is_some_and(|peer| peer.is_verified)
     }
 
     /// A hello for member `id` with a key that it holds, if the rate limit allows one.

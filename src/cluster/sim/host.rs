@@ -347,7 +347,7 @@ impl SimHost {
         while let Some(action) = self.daemon.as_mut().and_then(|daemon| daemon.poll_with_rewrite(now, rewrite)) {
             match action {
                 IoAction::Transmission(transmit) => self.send(world, transmit),
-                IoAction::Backfill(..) => {}
+                IoAction::Backfill(..) | IoAction::JobList(..) => {}
                 IoAction::Measure => {
                     let facts = world.assign_sample_id(self.facts.clone(), self);
                     if let Some(daemon) = &mut self.daemon {
@@ -456,6 +456,7 @@ fn message_kind_name(message: &Message) -> &'static str {
         Message::Claimed { .. } => "claimed",
         Message::DetailedClaims(_) => "detailed claims",
         Message::DetailedAnswers(_) => "detailed answers",
+        Message::JobList(_) => "job list",
         Message::Past(_) => "past",
     }
 }

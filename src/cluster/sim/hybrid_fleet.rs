@@ -398,6 +398,7 @@ impl TrafficGenerator {
             | Message::Claimed { .. }
             | Message::DetailedClaims(_)
             | Message::DetailedAnswers(_)
+            | Message::JobList(_)
             | Message::Past(_) => {}
         }
     }

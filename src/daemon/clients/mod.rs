@@ -1,6 +1,7 @@
 //! The client thread: one nonblocking loop serves all connections, so a slow client delays only itself.
 
 pub(super) mod colleagues;
+mod job_lists;
 pub(super) mod requests;
 pub(super) mod row_cache;
 pub(super) mod snapshot;

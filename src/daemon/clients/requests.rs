@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::job_lists::JobListings;
 use super::row_cache::RowCache;
 use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
 use crate::daemon::command::{CoreCommand, ReservationOperation};
@@ -84,6 +85,7 @@ pub(crate) struct RequestHandler {
     /// From the latest GPU sample.
     gpu_processes: Vec<GpuProcess>,
     gpu_ids: Vec<GpuId>,
+    job_listings: JobListings,
     /// `None` if history is disabled.
     history: Option<HistoryStore>,
     pub(super) reservations: ReservationServiceHandle,
@@ -112,6 +114,7 @@ impl RequestHandler {
             reservation_request_counts: BTreeMap::new(),
             gpu_processes: Vec::new(),
             gpu_ids: Vec::new(),
+            job_listings: JobListings::default(),
             history,
             reservations,
         }
@@ -146,6 +149,9 @@ impl RequestHandler {
     ) -> Result<SharedReply, FrameError> {
         let reply = match decode_request(request)? {
             Request::Hosts => return Ok(self.table(now, client.user)),
+            Request::Jobs { ticket, scope } => {
+                return Ok(self.job_listings.poll(client.user, ticket, scope, &self.core_commands).into());
+            }
             Request::Status => Reply::Status(Box::new(self.status(now))),
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
             Request::PlaceOnBest(candidates) => self.place_on_best(now, client, &candidates),

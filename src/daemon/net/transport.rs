@@ -15,6 +15,7 @@ use crate::cluster::membership::{IoAction, Membership, ReceiveOutcome, Transmiss
 use crate::daemon::log;
 use crate::daemon::log::rate_limit::LogRateLimiter;
 use crate::facts::HostFacts;
+use crate::model::job_list::JobListMessage;
 use crate::model::{BackfillMessage, Family, NodeId, Timestamp, is_advertisable};
 use crate::os::clock;
 use crate::os::entropy;
@@ -46,6 +47,8 @@ pub(crate) struct Transport {
     pub is_sample_due: bool,
     /// An address scan is due, for example because a peer reached this host before it had an address.
     pub is_scan_due: bool,
+    /// The messages of the job list protocol that arrived in this iteration of the core thread.
+    pub job_list_messages: Vec<(NodeId, JobListMessage)>,
     first_peer_address: Option<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
     last_received: [Option<Timestamp>; 2],
@@ -70,6 +73,7 @@ impl Transport {
             log_rate_limiter: LogRateLimiter::default(),
             is_sample_due: false,
             is_scan_due: false,
+            job_list_messages: Vec::new(),
             first_peer_address: None,
             last_received: [None; 2],
             address_changed_at: now,
@@ -143,6 +147,7 @@ impl Transport {
                 IoAction::Transmission(transmit) => self.transmit(&transmit),
                 // If the queue is full, the requester retries.
                 IoAction::Backfill(sender, message) => drop(self.history_message_sender.try_send((sender, message))),
+                IoAction::JobList(sender, message) => self.job_list_messages.push((sender, message)),
                 IoAction::Measure => self.is_sample_due = true,
                 IoAction::GenerateSession => {
                     let is_authentic = self.membership.session().public_key().is_some();

@@ -44,7 +44,7 @@ pub fn reply(bytes: &[u8]) -> bool {
     };
     let body = check_frame(&client::encode_reply(&reply), client::reply_len);
     // Replies that serde decodes have more than one encoding.
-    if !matches!(reply, Reply::Status(_) | Reply::Checkup(_) | Reply::History(_)) {
+    if !matches!(reply, Reply::Status(_) | Reply::Checkup(_) | Reply::History(_) | Reply::Jobs(_)) {
         check_canonical(bytes);
         // A first-release table (an array of 7) gains one field, and two in each row, when it is re-encoded.
         let growth = match &reply {
@@ -67,7 +67,8 @@ pub fn reply(bytes: &[u8]) -> bool {
         | Reply::Held(_)
         | Reply::GpuProcesses(_)
         | Reply::GpuIds(_)
-        | Reply::Queue(_) => {}
+        | Reply::Queue(_)
+        | Reply::Jobs(_) => {}
         Reply::History(history) => history.events.iter().for_each(|event| check_one_line(&event.reason)),
         Reply::Checkup(checkup) => check_checkup(checkup),
     }

@@ -299,6 +299,7 @@ impl Node {
             | Message::Claimed { .. }
             | Message::DetailedClaims(_)
             | Message::DetailedAnswers(_)
+            | Message::JobList(_)
             | Message::Past(_) => {}
             Message::Ping { token } => {
                 if let Some(id) = sender.member {

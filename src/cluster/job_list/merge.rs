@@ -1,0 +1,157 @@
+//! Merges the hosts' snapshots into one list, in the expected order of service.
+//!
+//! Running jobs come first, oldest first. Each host decides its own order, so that of the waiting jobs is an estimate:
+//! the user with the lowest share of the whole network goes next, and that job's amounts are added to the share.
+
+use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use crate::model::HostName;
+use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
+use crate::model::job_list::{HostJobs, JobTraits, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX};
+
+/// The most jobs in a list, which keeps it within the size limit of a reply to a client.
+const LISTED_JOBS_MAX: usize = 2 * SNAPSHOT_JOBS_MAX;
+
+/// Shares are counted in millionths of a host.
+const SHARE_UNIT: f64 = 1e6;
+
+/// A user's tag, or `None` for anonymous jobs.
+type UserKey = Option<u32>;
+
+/// A list under construction.
+#[derive(Debug, Default)]
+pub struct JobListBuilder {
+    list: JobList,
+    /// The user of each job in `list`.
+    users: Vec<UserKey>,
+    /// The position of each job in `list`. A user cannot change another's row by using the same id.
+    positions: BTreeMap<(JobId, UserKey), usize>,
+    shares: BTreeMap<UserKey, u64>,
+    /// For GPUs, CPUs and memory, the total amount and the number of hosts that have any.
+    capacity: [(f64, f64); 3],
+}
+
+fn amounts(resources: Resources) -> [f64; 3] {
+    [resources.gpus.into(), resources.cpus.into(), resources.memory_mib.into()]
+}
+
+impl JobListBuilder {
+    /// Adds the snapshot of `host`.
+    pub fn add_host(&mut self, host: &HostName, snapshot: HostJobs) {
+        for ((total, hosts), amount) in self.capacity.iter_mut().zip(amounts(snapshot.capacity)) {
+            (*total, *hosts) = (*total + amount, *hosts + amount.min(1.0));
+        }
+        for user in &snapshot.users {
+            *self.shares.entry(Some(user.tag)).or_default() += u64::from(user.share_thousandths) * 1_000;
+        }
+        self.list.omitted_jobs = self.list.omitted_jobs.saturating_add(snapshot.omitted_jobs);
+        self.list.own_gpus.extend((snapshot.own_gpus != 0).then(|| (host.clone(), snapshot.own_gpus)));
+        for (traits, jobs) in snapshot.groups {
+            let user = traits.user.and_then(|index| snapshot.users.get(index as usize));
+            for job in jobs {
+                self.add_job(user.map(|user| user.tag), summarise(host, user, &traits, job));
+            }
+        }
+    }
+
+    fn add_job(&mut self, user: UserKey, job: JobSummary) {
+        match self.positions.entry((job.id, user)) {
+            Entry::Occupied(position) => merge_into(&mut self.list.jobs[*position.get()], job),
+            Entry::Vacant(_) if self.users.len() >= LISTED_JOBS_MAX => {
+                self.list.omitted_jobs = self.list.omitted_jobs.saturating_add(1);
+            }
+            Entry::Vacant(position) => {
+                position.insert(self.users.len());
+                self.users.push(user);
+                self.list.jobs.push(job);
+            }
+        }
+    }
+
+    /// Orders the jobs.
+    #[must_use]
+    pub fn finish(mut self) -> JobList {
+        let mut jobs: Vec<(UserKey, JobSummary)> = self.users.iter().copied().zip(self.list.jobs.drain(..)).collect();
+        self.list.hides_names = jobs.iter().any(|(user, job)| user.is_some() && job.user.is_none());
+        // The sort is stable, so jobs that were submitted within one second keep their host's order.
+        jobs.sort_by_key(|(_, job)| {
+            (job.state != JobState::Running, Reverse(job.age_seconds), job.reason == Some(WaitReason::EarlierJobs))
+        });
+
+        let mut queues: BTreeMap<UserKey, Vec<JobSummary>> = BTreeMap::new();
+        let mut ordered = Vec::with_capacity(jobs.len());
+        for (user, job) in jobs {
+            if job.state == JobState::Running || job.reason == Some(WaitReason::Starting) {
+                ordered.push(job);
+            } else {
+                queues.entry(user).or_default().push(job);
+            }
+        }
+        queues.values_mut().for_each(|queue| queue.reverse());
+        let turn = |share: u64, user: UserKey, queue: &[JobSummary]| {
+            queue.last().map(|next| Reverse((share, Reverse(next.age_seconds), next.id, user)))
+        };
+        let share_of = |user: &UserKey| self.shares.get(user).copied().unwrap_or(0);
+        let mut turns: BinaryHeap<_> =
+            queues.iter().filter_map(|(user, queue)| turn(share_of(user), *user, queue)).collect();
+        while let Some(Reverse((share, _, _, user))) = turns.pop()
+            && let Some(queue) = queues.get_mut(&user)
+            && let Some(job) = queue.pop()
+        {
+            turns.extend(turn(share.saturating_add(self.dominant_share(&job)), user, queue));
+            ordered.push(job);
+        }
+        JobList { jobs: ordered, ..self.list }
+    }
+
+    /// What `job` adds to its user's share on average hosts.
+    fn dominant_share(&self, job: &JobSummary) -> u64 {
+        let fractions = amounts(job.resources).into_iter().zip(self.capacity);
+        let fractions = fractions.map(|(amount, (total, hosts))| amount * hosts / total.max(1.0));
+        (fractions.fold(0.0, f64::max) * f64::from(job.host_count) * SHARE_UNIT) as u64
+    }
+}
+
+fn summarise(host: &HostName, user: Option<&ListedUser>, traits: &JobTraits, job: ListedJob) -> JobSummary {
+    JobSummary {
+        id: job.id,
+        user: user.and_then(|user| user.name.clone()),
+        is_own: user.is_some_and(|user| user.is_viewer),
+        label: Some(job.label).filter(|label| !label.is_empty()),
+        state: if traits.is_running { JobState::Running } else { JobState::Waiting },
+        origin: (!traits.is_running).then(|| host.clone()),
+        hosts: traits.is_running.then(|| host.clone()).into_iter().collect(),
+        host_count: traits.host_count,
+        resources: traits.resources,
+        age_seconds: job.age_seconds,
+        gpu_idle_seconds: traits.gpu_idle_seconds,
+        reason: traits.reason,
+        time_limit_seconds: traits.time_limit_seconds,
+        pids: traits.pid.map(|pid| (host.clone(), pid)).into_iter().collect(),
+    }
+}
+
+/// Combines two reports of one job: two ranks, or a job that is held while it is still queued.
+fn merge_into(job: &mut JobSummary, mut other: JobSummary) {
+    if job.state != other.state {
+        if other.state == JobState::Running {
+            *job = other;
+        }
+        return;
+    }
+    other.hosts.retain(|host| !job.hosts.contains(host));
+    job.hosts.append(&mut other.hosts);
+    other.pids.retain(|pid| !job.pids.contains(pid));
+    job.pids.append(&mut other.pids);
+    job.user = job.user.take().or(other.user);
+    job.label = job.label.take().or(other.label);
+    job.age_seconds = job.age_seconds.max(other.age_seconds);
+    job.gpu_idle_seconds = job.gpu_idle_seconds.into_iter().chain(other.gpu_idle_seconds).min();
+    job.time_limit_seconds = job.time_limit_seconds.into_iter().chain(other.time_limit_seconds).min();
+    // A detached job is registered by its runner and by the process that starts it, which knows more.
+    if other.reason == Some(WaitReason::Starting) || job.reason.is_none() {
+        job.reason = other.reason;
+    }
+}

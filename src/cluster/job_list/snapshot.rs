@@ -1,0 +1,109 @@
+//! Describes this host's jobs to one viewer. The privacy rule is applied here, before anything leaves the host.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use sha2::{Digest, Sha256};
+
+use crate::model::job::{JobId, Resources};
+use crate::model::job_list::{HostJobs, JobScope, JobTraits, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX, Viewer};
+
+/// A job that runs on this host, or was submitted here and waits.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalJob<'a> {
+    /// The job.
+    pub id: JobId,
+    /// Its user, or `None` if it is anonymous.
+    pub user: Option<&'a str>,
+    /// Its label, which may be empty.
+    pub label: &'a str,
+    /// Time since it was submitted or, if it runs, since it started.
+    pub age_seconds: u32,
+    /// Everything else. The snapshot sets `user`.
+    pub traits: JobTraits,
+}
+
+/// All that this host knows about jobs.
+#[derive(Clone, Debug, Default)]
+pub struct LocalJobs<'a> {
+    /// What the host has in total.
+    pub capacity: Resources,
+    /// `host.share_users`
+    pub shares_user_names: bool,
+    /// The running and waiting jobs.
+    pub jobs: Vec<LocalJob<'a>>,
+    /// The slot mask of each reservation, with its user.
+    pub reserved_gpus: Vec<(&'a str, u32)>,
+    /// Each user's current plus decayed share of this host.
+    pub user_shares: BTreeMap<&'a str, f64>,
+}
+
+impl LocalJobs<'_> {
+    /// The snapshot for `viewer` in the query with this number.
+    #[must_use]
+    pub fn into_snapshot(mut self, viewer: &Viewer, query: u64) -> HostJobs {
+        let viewer_name = viewer.name.as_deref().filter(|_| viewer.scope != JobScope::Public);
+        let is_own = |user: Option<&str>| user.is_some() && user == viewer_name;
+        let lists_others = matches!(viewer.scope, JobScope::All | JobScope::Public);
+        self.jobs.retain(|job| lists_others || viewer.scope == JobScope::Own && is_own(job.user));
+        let omitted_jobs = truncate(&mut self.jobs, is_own);
+
+        let mut names: Vec<&str> = self.user_shares.keys().copied().filter(|_| lists_others).collect();
+        names.extend(self.jobs.iter().filter_map(|job| job.user));
+        names.sort_unstable();
+        names.dedup();
+        // The order of hidden users must not follow their names.
+        names.sort_by_cached_key(|name| user_tag(query, name));
+        let indices: BTreeMap<&str, u32> = names.iter().copied().zip(0..).collect();
+
+        let is_visible = |user: Option<&str>| self.shares_user_names || is_own(user);
+        let mut groups: BTreeMap<JobTraits, Vec<ListedJob>> = BTreeMap::new();
+        for job in &self.jobs {
+            let (user, pid) = (job.user.map(|name| indices[name]), job.traits.pid.filter(|_| is_own(job.user)));
+            let label = if is_visible(job.user) { job.label.to_owned() } else { String::new() };
+            let group = groups.entry(JobTraits { user, pid, ..job.traits }).or_default();
+            group.push(ListedJob { id: job.id, age_seconds: job.age_seconds, label });
+        }
+        let describe_user = |name: &str| ListedUser {
+            tag: user_tag(query, name),
+            name: is_visible(Some(name)).then(|| name.to_owned()),
+            is_viewer: is_own(Some(name)),
+            share_thousandths: self.user_shares.get(name).map_or(0, |share| (share * 1000.0).round() as u32),
+        };
+        let own_reservations = self.reserved_gpus.iter().filter(|(user, _)| is_own(Some(user)));
+        HostJobs {
+            capacity: self.capacity,
+            own_gpus: own_reservations.fold(0, |all, (_, mask)| all | mask),
+            omitted_jobs,
+            users: names.into_iter().map(describe_user).collect(),
+            groups: groups.into_iter().collect(),
+        }
+    }
+}
+
+/// Drops the jobs beyond [`SNAPSHOT_JOBS_MAX`] and returns their number. Running jobs, the viewer's and each other
+/// user's oldest are kept.
+fn truncate(jobs: &mut Vec<LocalJob<'_>>, is_own: impl Fn(Option<&str>) -> bool) -> u32 {
+    let excess = jobs.len().saturating_sub(SNAPSHOT_JOBS_MAX);
+    if excess > 0 {
+        jobs.sort_by_key(|job| Reverse(job.age_seconds));
+        let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
+        let mut ranked: Vec<_> = jobs
+            .drain(..)
+            .map(|job| {
+                let position = counts.entry(job.user).or_default();
+                *position += 1;
+                ((!job.traits.is_running, !is_own(job.user), *position), job)
+            })
+            .collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        jobs.extend(ranked.into_iter().take(SNAPSHOT_JOBS_MAX).map(|(_, job)| job));
+    }
+    u32::try_from(excess).unwrap_or(u32::MAX)
+}
+
+fn user_tag(query: u64, name: &str) -> u32 {
+    let hash = Sha256::new().chain_update(b"peermon user 1").chain_update(query.to_be_bytes()).chain_update(name);
+    let digest = hash.finalize();
+    u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
+}

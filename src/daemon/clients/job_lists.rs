@@ -1,0 +1,92 @@
+//! Serves clients that ask for the job list. They poll, and each listing has a thread for what may take time: looking up
+//! the user's name, waiting for other hosts, and merging their snapshots.
+
+use std::collections::BTreeMap;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use crossbeam::channel::{self, Receiver};
+
+use super::snapshot::CoreThreadBusyError;
+use crate::cluster::job_list::QUERY_TIMEOUT;
+use crate::cluster::job_list::merge::JobListBuilder;
+use crate::daemon::command::CoreCommand;
+use crate::daemon::net::job_list::{CollectedJobs, ListingCall};
+use crate::daemon::waker::WakingSender;
+use crate::model::job::JobList;
+use crate::model::job_list::{JobScope, Viewer};
+use crate::os::process::processes;
+use crate::scheduler::placement::pending::UserId;
+use crate::wire::client::{Reply, encode_reply};
+use crate::wire::job_list::decode_snapshot;
+use crate::wire::limits::REPLY_MAX;
+
+/// Limits on concurrent listings. Further clients keep polling until there is room.
+const LISTINGS_MAX: usize = 32;
+const LISTINGS_PER_USER_MAX: usize = 8;
+
+/// A result is dropped if its client has not fetched it within this time.
+const RESULT_LIFETIME: Duration = Duration::from_secs(2);
+
+/// How much longer than a query the core thread may take.
+const CORE_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The listings in progress, by user and the client's ticket. Each receiver yields the encoded reply.
+#[derive(Debug, Default)]
+pub(super) struct JobListings(BTreeMap<(UserId, u64), (JoinHandle<()>, Receiver<Vec<u8>>)>);
+
+impl JobListings {
+    /// Starts the listing if it is new, and returns the encoded reply.
+    pub fn poll(&mut self, user: UserId, ticket: u64, scope: JobScope, core: &WakingSender<CoreCommand>) -> Vec<u8> {
+        self.0.retain(|_, (thread, _)| !thread.is_finished());
+        let pending = || encode_reply(&Reply::Jobs(None));
+        if let Some((_, result)) = self.0.get(&(user, ticket)) {
+            return result.try_recv().unwrap_or_else(|_| pending());
+        }
+        let own_count = self.0.keys().filter(|(other, _)| *other == user).count();
+        if self.0.len() >= LISTINGS_MAX || own_count >= LISTINGS_PER_USER_MAX {
+            return pending();
+        }
+        let ((sender, result), core) = (channel::bounded(0), core.clone());
+        let list = move || drop(sender.send_timeout(list_jobs(user, scope, &core), RESULT_LIFETIME));
+        match thread::Builder::new().name("jobs".to_owned()).spawn(list) {
+            Ok(thread) => {
+                self.0.insert((user, ticket), (thread, result));
+                pending()
+            }
+            Err(error) => encode_reply(&Reply::Refused(format!("cannot start a thread: {error}"))),
+        }
+    }
+}
+
+fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) -> Vec<u8> {
+    let name = (scope != JobScope::Public && user != UserId::UNKNOWN).then(|| processes::user_name(user.0));
+    let (reply, replies) = channel::bounded(1);
+    // The core thread ends only with the process.
+    let _ = core.send(CoreCommand::ListJobs(ListingCall { viewer: Viewer { name, scope }, reply }));
+    let Ok(collected) = replies.recv_timeout(QUERY_TIMEOUT + CORE_DELAY_MAX) else {
+        return encode_reply(&Reply::Refused(CoreThreadBusyError.to_string()));
+    };
+    let frame = encode_reply(&Reply::Jobs(Some(Box::new(merge(collected)))));
+    if frame.len() <= REPLY_MAX { frame } else { encode_reply(&Reply::Refused("the job list is too long".to_owned())) }
+}
+
+fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobList {
+    let mut builder = JobListBuilder::default();
+    let (mut answered_hosts, mut silent_hosts) = (Vec::new(), Vec::new());
+    peers.sort();
+    let peers = peers.into_iter().map(|(name, bytes)| (name, bytes.as_deref().and_then(decode_snapshot)));
+    for (name, snapshot) in local.map(|(name, snapshot)| (name, Some(snapshot))).into_iter().chain(peers) {
+        match snapshot {
+            Some(snapshot) => {
+                builder.add_host(&name, snapshot);
+                answered_hosts.push(name);
+            }
+            None => silent_hosts.push(name),
+        }
+    }
+    // A host that changed its address is in the table twice for a while.
+    silent_hosts.retain(|name| !answered_hosts.contains(name));
+    silent_hosts.dedup();
+    JobList { silent_hosts, older_hosts, ..builder.finish() }
+}

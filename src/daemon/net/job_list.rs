@@ -1,0 +1,215 @@
+//! The core thread's part in listing jobs: asks other hosts for local clients, and answers other hosts.
+
+use std::collections::BTreeMap;
+
+use crossbeam::channel::Sender;
+
+use super::transport::Transport;
+use crate::cluster::job_list::snapshot::{LocalJob, LocalJobs};
+use crate::cluster::job_list::{JobListEndpoint, Snapshots};
+use crate::cluster::membership::Membership;
+use crate::facts::{Gpus, SchedulingPolicy, host_view_from_row};
+use crate::model::job::{JobId, Resources};
+use crate::model::job_list::{HostJobs, JobListMessage, JobScope, JobTraits, Viewer};
+use crate::model::{Destination, HostName, HostView, Message, NodeId, Timestamp};
+use crate::os::{clock, entropy};
+use crate::scheduler::reservation::ledger::RunningJob;
+use crate::scheduler::reservation::local_queue::WaitingJob;
+
+/// A client's listing on its way to the core thread.
+#[derive(Debug)]
+pub(crate) struct ListingCall {
+    pub viewer: Viewer,
+    pub reply: Sender<CollectedJobs>,
+}
+
+/// What the hosts have answered.
+#[derive(Debug)]
+pub(crate) struct CollectedJobs {
+    /// This host, unless it is not in its own table yet.
+    pub local: Option<(HostName, HostJobs)>,
+    /// The other hosts that can list jobs, and their encoded snapshots if they have answered.
+    pub peers: Vec<(HostName, Option<Vec<u8>>)>,
+    pub older_hosts: Vec<HostName>,
+}
+
+#[derive(Debug)]
+struct PendingListing {
+    reply: Sender<CollectedJobs>,
+    collected: CollectedJobs,
+    asked_hosts: Vec<(NodeId, HostName)>,
+}
+
+/// The protocol's state and the listings that wait for it.
+#[derive(Debug)]
+pub(crate) struct JobListService {
+    endpoint: JobListEndpoint,
+    listings: BTreeMap<u64, PendingListing>,
+}
+
+impl JobListService {
+    pub fn new(now: Timestamp) -> Self {
+        Self { endpoint: JobListEndpoint::new(now), listings: BTreeMap::new() }
+    }
+
+    /// When [`JobListService::run`] is next due.
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.endpoint.deadline()
+    }
+
+    /// Starts a listing. The local snapshot is taken first, so that a job that starts meanwhile is not missed.
+    pub fn start(
+        &mut self,
+        membership: &Membership,
+        ListingCall { viewer, reply }: ListingCall,
+        shares_user_names: bool,
+    ) {
+        let (now, number) = (clock::now(), entropy::random_u64());
+        let mut collected = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
+        let mut asked_hosts = Vec::new();
+        for row in membership.node().host_table_rows(now, &[]) {
+            let host = host_view_from_row(&row, now);
+            let has_reserved_gpus =
+                || Gpus::from_host(&host).is_some_and(|gpus| gpus.list.iter().any(|gpu| gpu.reserved));
+            if host.id == membership.node().id() {
+                collected.local =
+                    Some((host.name, take_snapshot(now, membership, &viewer, number, shares_user_names).0));
+            } else if viewer.scope == JobScope::OwnGpus && !has_reserved_gpus() {
+                continue;
+            } else if SchedulingPolicy::from_host(&host).is_none() {
+                collected.older_hosts.extend(host.state.is_available().then_some(host.name));
+            } else if host.state.is_available() {
+                asked_hosts.push((host.id, host.name));
+            } else {
+                collected.peers.push((host.name, None));
+            }
+        }
+        collected.older_hosts.sort();
+        self.endpoint.start_query(now, number, viewer, asked_hosts.iter().map(|(id, _)| *id).collect());
+        self.listings.insert(number, PendingListing { reply, collected, asked_hosts });
+    }
+
+    /// Handles the messages that have arrived, and runs the timers.
+    pub fn run(&mut self, transport: &mut Transport, shares_user_names: bool) {
+        let now = clock::now();
+        if transport.job_list_messages.is_empty() && self.deadline().is_none_or(|deadline| deadline > now) {
+            return;
+        }
+        let membership = &mut transport.membership;
+        for (host, message) in std::mem::take(&mut transport.job_list_messages) {
+            verify_before_long_transfer(now, membership, host, &message);
+            let snapshot = |viewer: &Viewer, number| take_snapshot(now, membership, viewer, number, shares_user_names);
+            if let Some(reply) = self.endpoint.receive(now, host, message, snapshot) {
+                verify_before_long_transfer(now, membership, host, &reply);
+                membership.send(Destination::Member(host), Message::JobList(reply));
+            }
+        }
+        let (requests, ended_queries) = self.endpoint.poll(clock::now());
+        for (host, request) in requests {
+            membership.send(Destination::Member(host), Message::JobList(request));
+        }
+        transport.run_membership_actions();
+        for (number, snapshots) in ended_queries {
+            if let Some(listing) = self.listings.remove(&number) {
+                listing.finish(snapshots);
+            }
+        }
+    }
+}
+
+impl PendingListing {
+    fn finish(mut self, mut snapshots: Snapshots) {
+        self.collected.peers.extend(self.asked_hosts.into_iter().map(|(id, name)| (name, snapshots.remove(&id))));
+        // The listing's thread may have stopped waiting.
+        let _ = self.reply.send(self.collected);
+    }
+}
+
+/// A member that has not completed a handshake has only the small budget of a stranger, which a long transfer exceeds.
+fn verify_before_long_transfer(now: Timestamp, membership: &mut Membership, host: NodeId, message: &JobListMessage) {
+    if matches!(message, JobListMessage::Reply(chunk) if chunk.offset == 0 && chunk.total as usize > chunk.bytes.len())
+    {
+        membership.verify_member(now, host);
+    }
+}
+
+/// Also returns the number of jobs that were examined.
+fn take_snapshot(
+    now: Timestamp,
+    membership: &Membership,
+    viewer: &Viewer,
+    query: u64,
+    shares_user_names: bool,
+) -> (HostJobs, usize) {
+    let (node, reservations) = (membership.node(), membership.reservations());
+    let ledger = &reservations.ledger;
+    let mut jobs: Vec<LocalJob<'_>> = ledger.held_jobs().map(|held| running_job(now, held, viewer)).collect();
+    if viewer.scope != JobScope::OwnGpus {
+        jobs.extend(reservations.queue.waiting_jobs(now).map(waiting_job));
+    }
+    let job_count = jobs.len();
+    let local_jobs = LocalJobs {
+        capacity: node.row(now, node.id()).map(|row| capacity(&host_view_from_row(&row, now))).unwrap_or_default(),
+        shares_user_names,
+        jobs,
+        reserved_gpus: ledger
+            .held_jobs()
+            .filter_map(|held| Some((listed_user(&held, viewer)?, held.gpu_mask)))
+            .collect(),
+        user_shares: ledger.user_shares().collect(),
+    };
+    (local_jobs.into_snapshot(viewer, query), job_count)
+}
+
+fn capacity(host: &HostView) -> Resources {
+    Resources {
+        gpus: Gpus::from_host(host).map_or(0, |gpus| u8::try_from(gpus.list.len()).unwrap_or(u8::MAX)),
+        cpus: host.cores.map_or(0, |cores| u16::try_from(cores).unwrap_or(u16::MAX)),
+        memory_mib: host.memory_total_mib.unwrap_or(0),
+    }
+}
+
+/// A job that runs under another account (`-l`) belongs to both. Others see the user who submitted it.
+fn listed_user<'a>(held: &RunningJob<'a>, viewer: &Viewer) -> Option<&'a str> {
+    let account = held.owner.name.as_deref();
+    account.filter(|account| viewer.name.as_deref() == Some(account)).or(held.submitter).or(account)
+}
+
+fn running_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewer) -> LocalJob<'a> {
+    let traits = JobTraits {
+        is_running: true,
+        resources: held.resources,
+        host_count: held.job.map_or(1, |job| job.hosts),
+        time_limit_seconds: held.job.and_then(|job| job.time_limit_seconds),
+        gpu_idle_seconds: held.gpu_idle_seconds,
+        pid: held.job.map(|job| job.leader_pid),
+        ..JobTraits::default()
+    };
+    LocalJob {
+        // An older client names no job. Its request number is random, and the same on all of its hosts.
+        id: held.job.map_or(JobId::from_random(held.request), |job| job.id),
+        user: held.job.and(listed_user(&held, viewer)),
+        label: held.job.map_or("", |job| &job.label),
+        age_seconds: u32::try_from(now.since(held.started_at).as_secs()).unwrap_or(u32::MAX),
+        traits,
+    }
+}
+
+fn waiting_job(waiting: WaitingJob<'_>) -> LocalJob<'_> {
+    let WaitingJob { user, request, age_seconds, reason, pid, .. } = waiting;
+    let traits = JobTraits {
+        resources: request.resources,
+        host_count: request.hosts,
+        time_limit_seconds: request.time_limit_seconds,
+        reason,
+        pid,
+        ..JobTraits::default()
+    };
+    LocalJob {
+        id: request.id,
+        user: Some(user).filter(|user| !user.is_empty()),
+        label: &request.label,
+        age_seconds,
+        traits,
+    }
+}
