@@ -100,6 +100,23 @@ impl QueueState {
         Self { waiting, set_aside_gpus, reserved_cpus, reserved_memory_mib, set_aside_cpus, set_aside_memory_mib }
     }
 
+    /// The CPUs of `host`, in hundredths, that are neither in use, reserved nor set aside.
+    #[must_use]
+    pub fn unclaimed_core_hundredths(host: &HostView) -> Option<u64> {
+        let (state, hundredths) = (Self::from_host(host), |cpus: u32| u64::from(cpus) * 100);
+        let used = hundredths(state.reserved_cpus).max(host.load1_hundredths?.into());
+        Some(hundredths(host.cores?).saturating_sub(used + hundredths(state.set_aside_cpus)))
+    }
+
+    /// The memory of `host` that is neither in use, reserved nor set aside.
+    #[must_use]
+    pub fn unclaimed_memory_mib(host: &HostView) -> Option<u32> {
+        let state = Self::from_host(host);
+        let unreserved =
+            host.memory_total_mib.map_or(u32::MAX, |total| total.saturating_sub(state.reserved_memory_mib));
+        Some(host.memory_available_mib?.min(unreserved).saturating_sub(state.set_aside_memory_mib))
+    }
+
     /// Adds the state to this host's facts, unless everything is zero.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
         let bytes = write_numbers(&[

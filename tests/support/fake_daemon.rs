@@ -4,10 +4,12 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
 use peermon::cluster::history::History;
+use peermon::model::job::JobList;
 use peermon::model::{DaemonStatus, HostView, StateCounts, Timestamp};
 use peermon::wire::client::{
     FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, decode_request, encode_reply, request_len,
@@ -21,6 +23,8 @@ pub enum Behavior {
     Table(Box<HostTable>),
     /// Serves this table, and this history as of the given time.
     WithHistory(Arc<(HostTable, History, Timestamp)>),
+    /// Serves this table and this job list.
+    WithJobs(Arc<(HostTable, JobList)>),
     /// Serves this status.
     Status(Box<DaemonStatus>),
     /// Serves the table and the status but refuses newer requests, as an older daemon does.
@@ -38,6 +42,7 @@ pub enum Behavior {
 pub struct FakeDaemon {
     dir: TempDir,
     placements: Arc<Mutex<Vec<Placement>>>,
+    job_listings: Arc<AtomicU64>,
     behavior: Arc<Mutex<Behavior>>,
     tcp: Option<SocketAddr>,
 }
@@ -66,15 +71,23 @@ impl FakeDaemon {
     }
 
     fn new(dir: TempDir, behavior: Behavior, tcp: Option<SocketAddr>) -> Self {
-        Self { dir, placements: Arc::default(), behavior: Arc::new(Mutex::new(behavior)), tcp }
+        Self {
+            dir,
+            placements: Arc::default(),
+            job_listings: Arc::default(),
+            behavior: Arc::new(Mutex::new(behavior)),
+            tcp,
+        }
     }
 
     fn serve<S: Stream>(&self, accept: impl Fn() -> io::Result<S> + Send + 'static) {
         let (placements, behavior) = (Arc::clone(&self.placements), Arc::clone(&self.behavior));
+        let job_listings = Arc::clone(&self.job_listings);
         thread::spawn(move || {
             while let Ok(stream) = accept() {
                 let (placements, behavior) = (Arc::clone(&placements), behavior.lock().unwrap().clone());
-                thread::spawn(move || serve_client(stream, &behavior, &placements));
+                let job_listings = Arc::clone(&job_listings);
+                thread::spawn(move || serve_client(stream, &behavior, &placements, &job_listings));
             }
         });
     }
@@ -92,6 +105,11 @@ impl FakeDaemon {
     /// Its TCP address.
     pub fn tcp_address(&self) -> SocketAddr {
         self.tcp.expect("the daemon was created with on_tcp")
+    }
+
+    /// How often it has served its job list.
+    pub fn job_listings(&self) -> u64 {
+        self.job_listings.load(Ordering::Relaxed)
     }
 
     /// The placements that clients have reported.
@@ -151,7 +169,12 @@ impl Stream for UnixStream {}
 impl Stream for TcpStream {}
 
 /// Serves requests until the client disconnects.
-fn serve_client(mut stream: impl Stream, behavior: &Behavior, placements: &Mutex<Vec<Placement>>) {
+fn serve_client(
+    mut stream: impl Stream,
+    behavior: &Behavior,
+    placements: &Mutex<Vec<Placement>>,
+    job_listings: &AtomicU64,
+) {
     while let Ok(request) = read_request(&mut stream) {
         let reply = match (behavior, request) {
             (Behavior::Bytes(bytes), _) => {
@@ -168,13 +191,23 @@ fn serve_client(mut stream: impl Stream, behavior: &Behavior, placements: &Mutex
             (Behavior::Status(status), Request::Status) => Reply::Status(status.clone()),
             (Behavior::OldDaemon(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
             (Behavior::OldDaemon(state), Request::Status) => Reply::Status(Box::new(state.1.clone())),
+            (Behavior::WithJobs(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
+            (Behavior::WithJobs(state), Request::Jobs { .. }) => {
+                job_listings.fetch_add(1, Ordering::Relaxed);
+                Reply::Jobs(Some(Box::new(state.1.clone())))
+            }
             (Behavior::WithHistory(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
             (Behavior::WithHistory(state), Request::History(query)) => {
                 Reply::History(Box::new(state.1.query(state.2, &query)))
             }
-            (Behavior::Table(_) | Behavior::WithHistory(_) | Behavior::Status(_) | Behavior::OldDaemon(_), _) => {
-                Reply::Refused("not now".to_owned())
-            }
+            (
+                Behavior::Table(_)
+                | Behavior::WithHistory(_)
+                | Behavior::WithJobs(_)
+                | Behavior::Status(_)
+                | Behavior::OldDaemon(_),
+                _,
+            ) => Reply::Refused("not now".to_owned()),
         };
         if stream.write_all(&encode_reply(&reply)).is_err() {
             return;

@@ -357,6 +357,33 @@ fn gpu_rows_have_bars_and_are_filtered() {
 }
 
 #[test]
+fn jobs_view_has_totals_scrolls_and_filters() {
+    let daemon = example::lab_with_jobs();
+    let Some(pane) = Pane::open(100, 24, &daemon.socket(), "") else { return };
+    let has_line =
+        |lines: &[String], words: &str| lines.iter().any(|line| line.split_whitespace().eq(words.split(' ')));
+    pane.wait_for_screen("hosts", |lines| screen_contains(lines, "gpu1"));
+    pane.press(&["Tab", "Tab"]);
+    pane.wait_for_screen("totals and jobs", |lines| {
+        has_line(lines, "62 jobs: 2 running, 60 waiting")
+            && has_line(lines, "ada 0 60 120")
+            && has_line(lines, "aaaaaaaa <i>label <i>user running gpu[1-2] 2 GPUs 5 min 0 s")
+            && screen_contains(lines, "node4 did not answer")
+    });
+    // Keys that act on hosts do nothing here.
+    pane.press(&["d", "Enter", "End"]);
+    pane.wait_for_screen("the last job", |lines| {
+        screen_contains(lines, "sweep-60") && screen_contains(lines, "RESOURCES")
+    });
+    pane.send("/gpu3\r");
+    pane.wait_for_screen("one job", |lines| {
+        has_line(lines, "1 of 62 jobs: 1 running, 0 waiting") && has_line(lines, "(hidden) 1 2 0")
+    });
+    pane.press(&["Tab"]);
+    pane.wait_for_screen("all hosts", |lines| screen_contains(lines, "LOAD/CORES") && screen_contains(lines, "node4"));
+}
+
+#[test]
 fn keys_switch_views_filter_and_scroll() {
     let daemon = example::lab(40);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
@@ -371,7 +398,7 @@ fn keys_switch_views_filter_and_scroll() {
             && screen_contains(lines, "RTX 4090")
             && screen_contains(lines, "MEM USED")
     });
-    pane.send("\t/gpu_free>2\r");
+    pane.send("\t\t/gpu_free>2\r");
     pane.wait_for_screen("the typo", |lines| {
         screen_contains(lines, "Filter: gpu_free>2")
             && screen_contains(lines, "'gpus_free'")

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::table::{Alignment, Cell, Emphasis, format_rows};
+use super::table::{Alignment, Cell, Emphasis, format_filled_columns};
 use super::{ColourStyle, units};
 use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusableReason, GpuVendor, Gpus, drain_of, is_isolated};
 use crate::model::{HostState, HostView};
@@ -43,12 +43,14 @@ pub struct GpuRow {
     pub temperature_celsius: Option<u8>,
     /// The state, taking the host's own into account.
     pub state: GpuState,
+    /// Whether it is idle, but kept for a waiting job. Its state is then `Reserved`.
+    pub set_aside: bool,
     /// How long it has been in that state.
     pub state_seconds: Option<u64>,
     /// Its users, if the host shares names. Clear this before showing rows to anyone who may not see presence.
     pub user_names: Vec<String>,
     /// The number of requests queued at the host.
-    pub host_waiting: Option<u8>,
+    pub host_waiting: Option<u32>,
     /// An explanation of the state.
     pub note: Option<&'static str>,
 }
@@ -104,11 +106,18 @@ impl GpuRow {
             utilization_percent: gpu.utilization_percent,
             temperature_celsius: gpu.temperature_celsius,
             state,
+            set_aside: gpu.set_aside && state == GpuState::Reserved,
             state_seconds: state_seconds.map(|seconds| seconds + host.age_hundredths / 100),
             user_names: gpu.user_names,
             host_waiting: Gpus::queued_request_count(host),
             note,
         }
+    }
+
+    /// The state as tables show it.
+    #[must_use]
+    pub fn state_label(&self) -> &'static str {
+        if self.set_aside { "set aside" } else { self.state.as_str() }
     }
 
     /// The printable ASCII text under each of [`HEADINGS`]: `-` if unknown, empty if there is nothing to show.
@@ -124,7 +133,7 @@ impl GpuRow {
             text_or_dash(self.memory_total_bytes.map(|total| format!("{used}/{} GiB", gib(total)))),
             text_or_dash(self.utilization_percent.map(|percent| format!("{percent}%"))),
             text_or_dash(self.temperature_celsius.map(|celsius| format!("{celsius} C"))),
-            self.state.as_str().to_owned(),
+            self.state_label().to_owned(),
             text_or_dash(self.state_seconds.map(units::format_duration)),
             self.user_names.join(","),
             self.host_waiting.filter(|count| *count > 0).map(|count| count.to_string()).unwrap_or_default(),
@@ -136,29 +145,20 @@ impl GpuRow {
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
 pub fn format_table(rows: &[GpuRow], style: ColourStyle) -> String {
-    if rows.is_empty() {
-        return String::new();
-    }
-    let texts: Vec<_> = rows.iter().map(GpuRow::cells).collect();
-    let columns: Vec<usize> =
-        (0..HEADINGS.len()).filter(|column| texts.iter().any(|row| !row[*column].is_empty())).collect();
-    let heading = |column: &usize| Cell { text: HEADINGS[*column].to_owned(), emphasis: Emphasis::Heading };
-    let mut cells: Vec<Vec<Cell>> = vec![columns.iter().map(heading).collect()];
-    for (row, texts) in rows.iter().zip(&texts) {
-        let column_emphasis =
-            |column: usize| if HEADINGS[column] == "STATE" { state_emphasis(row.state) } else { Emphasis::Plain };
-        cells.push(
-            columns
-                .iter()
-                .map(|column| Cell { text: texts[*column].clone(), emphasis: column_emphasis(*column) })
-                .collect(),
-        );
-    }
-    let alignment = |column: &usize| match HEADINGS[*column] {
+    let styled_cells = |row: &GpuRow| {
+        let mut cells = row.cells().map(Cell::from);
+        for (cell, heading) in cells.iter_mut().zip(HEADINGS) {
+            if heading == "STATE" {
+                cell.emphasis = state_emphasis(row.state);
+            }
+        }
+        cells
+    };
+    let alignment = |heading: &str| match heading {
         "HOST" | "MODEL" | "STATE" | "USER" | "NOTE" => Alignment::Left,
         _ => Alignment::Right,
     };
-    format_rows(&cells, &columns.iter().map(alignment).collect::<Vec<_>>(), style)
+    format_filled_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment, style)
 }
 
 fn state_emphasis(state: GpuState) -> Emphasis {

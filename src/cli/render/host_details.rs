@@ -2,7 +2,9 @@
 
 use super::table::{Alignment, Cell, Emphasis, cell, format_rows, severity_emphasis};
 use super::{ColourStyle, explain, gpus, units};
-use crate::facts::{DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, Value};
+use crate::facts::{
+    DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, QueueState, SchedulingPolicy, Value,
+};
 use crate::model::HostView;
 use crate::scheduler::placement::{Policy, Ranking};
 
@@ -56,12 +58,32 @@ pub fn host(
         section(host.name.as_str(), summary),
         section("Problems", problems),
         section("GPUs", gpus::format_table(&gpus::rows(host), style)),
+        section("Jobs", scheduling_rows(host).into_iter().map(|(label, text)| row(label, text.into())).collect()),
     ];
     // A host without an address comes from the history, which has none of these fields.
     if !host.address.is_unspecified() {
         sections.extend(SECTIONS.iter().map(|(kind, title)| section(title, fields(*kind))));
     }
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+/// What jobs have reserved besides GPUs, what is set aside, and the host's limits. Zeros are omitted.
+fn scheduling_rows(host: &HostView) -> Vec<(&'static str, String)> {
+    let state = if host.state.is_available() { QueueState::from_host(host) } else { QueueState::default() };
+    let policy = SchedulingPolicy::from_host(host).unwrap_or_default();
+    let amounts = |format: fn(u32) -> String, reserved: u32, set_aside: u32| {
+        let parts = [(reserved, "reserved"), (set_aside, "set aside")].into_iter().filter(|(amount, _)| *amount > 0);
+        let parts: Vec<String> = parts.map(|(amount, state)| format!("{} {state}", format(amount))).collect();
+        (!parts.is_empty()).then(|| parts.join(", "))
+    };
+    let rows = [
+        ("CPUs", amounts(|cpus| cpus.to_string(), state.reserved_cpus, state.set_aside_cpus)),
+        ("Memory", amounts(units::format_mib, state.reserved_memory_mib, state.set_aside_memory_mib)),
+        ("Waiting", (state.waiting > 0).then(|| state.waiting.to_string())),
+        ("GPUs per user", policy.max_gpus_per_user.map(|gpus| format!("at most {gpus}"))),
+        ("Time limit", policy.max_job_time_seconds.map(|seconds| units::format_duration(seconds.into()))),
+    ];
+    rows.into_iter().filter_map(|(label, text)| Some((label, text?))).collect()
 }
 
 fn state_cell(host: &HostView) -> Cell {

@@ -117,6 +117,26 @@ pub fn format_plain(rows: &[Vec<String>]) -> String {
     format_rows(&rows, &alignments, ColourStyle::Plain)
 }
 
+/// A table without the columns that are empty in every row. Empty if there are no rows.
+pub(super) fn format_filled_columns<const N: usize>(
+    headings: [&str; N],
+    rows: Vec<[Cell; N]>,
+    alignment: impl Fn(&str) -> Alignment,
+    style: ColourStyle,
+) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let is_filled: [bool; N] = std::array::from_fn(|column| rows.iter().any(|row| !row[column].text.is_empty()));
+    let filled = |row: [Cell; N]| -> Vec<Cell> {
+        row.into_iter().zip(is_filled).filter_map(|(cell, is_filled)| is_filled.then_some(cell)).collect()
+    };
+    let header = headings.map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading });
+    let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows).map(filled).collect();
+    let alignments: Vec<Alignment> = rows[0].iter().map(|heading| alignment(&heading.text)).collect();
+    format_rows(&rows, &alignments, style)
+}
+
 /// Aligns rows of cells in columns, without trailing spaces.
 pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: ColourStyle) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);

@@ -6,6 +6,7 @@ use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
+use crate::cli::job_list::OwnGpus;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
@@ -19,7 +20,10 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     // Without --free, --gpu selects rows only, so that busy and failed cards of that kind are listed too.
     let host_filters = ChooseArgs { gpu: choose.gpu.clone().filter(|_| args.free), ..choose.clone() };
     let query = HostQuery::from_args(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = query.fetch_and_print_warnings(console)?.table;
+    let mut table = query.fetch_and_print_warnings(console)?.table;
+    if !args.free {
+        OwnGpus::new().add_name(&query, &mut table)?;
+    }
     let ranking = query.rank(&table);
     console.print_stderr(&query.explanation(&ranking, HostNamingMode::Names));
 

@@ -35,10 +35,10 @@ pub struct ServeArgs {
     /// Accept NAME in URLs as well as this host's own names (repeatable)
     #[arg(long, value_name = "NAME")]
     pub name: Vec<String>,
-    /// Show logged-in users even when listening on a network address
+    /// Show users and job names even when listening on a network address
     #[arg(long)]
     pub people: bool,
-    /// Hide logged-in users, for example behind a reverse proxy
+    /// Hide users and job names, for example behind a reverse proxy
     #[arg(long, conflicts_with = "people")]
     pub no_people: bool,
     /// Draw the room map from the seat plan in FILE

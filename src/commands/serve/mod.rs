@@ -10,6 +10,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::dashboard::web::access::AccessPolicy;
+use crate::dashboard::web::jobs::JobSource;
 use crate::dashboard::web::listener::{ListenAddress, Listener, bind_unix};
 use crate::dashboard::web::routes::WebApp;
 use crate::dashboard::web::seats::{self, Room};
@@ -49,8 +50,9 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
         Listener::Unix(_) => console.info(format_args!("listening on {}", args.listen)),
     }
     let show_users = args.people || (args.listen.is_local() && !args.no_people);
-    let Err(error) =
-        server::run(http, haproxy_listener, access, WebApp { source: DataSource::new(query), show_users, rooms });
+    let jobs = JobSource::start(query.clone(), show_users).map_err(to_failure)?;
+    let web_app = WebApp { source: DataSource::new(query), jobs, show_users, rooms };
+    let Err(error) = server::run(http, haproxy_listener, access, web_app);
     Err(to_failure(error))
 }
 

@@ -5,6 +5,7 @@ pub mod args;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, unknown_host_hint};
+use crate::cli::job_list::OwnGpus;
 use crate::cli::render::{host_details, json};
 use crate::cli::{down_hosts, time};
 use crate::facts::FIELDS;
@@ -15,6 +16,9 @@ use args::ShowArgs;
 pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
     let mut table = query.fetch_and_print_warnings(console)?.table;
+    if !args.json {
+        OwnGpus::new().add_name(&query, &mut table)?;
+    }
     down_hosts::append_expired_hosts(&query, &mut table);
     let matching: Vec<&HostView> = table.hosts.iter().filter(|host| args.host.matches(host)).collect();
     if matching.is_empty() {

@@ -12,6 +12,7 @@ use crate::scheduler::placement::Filter;
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon top --group room", "Show all hosts by room"),
     ("peermon top --view gpus", "Show one row per GPU"),
+    ("peermon top --view jobs", "Show running and waiting jobs, with totals per user"),
     ("peermon top --once", "Print one snapshot"),
 ];
 

@@ -1,4 +1,4 @@
-//! `peermon top`: a live table of hosts or GPUs.
+//! `peermon top`: a live table of hosts, GPUs or jobs.
 
 pub mod args;
 
@@ -7,12 +7,15 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
+use crate::cli::job_list::{JobListCache, OwnGpus};
 use crate::cli::render::ColourStyle;
 use crate::cli::trends::TrendCache;
 use crate::dashboard::tui::app;
-use crate::dashboard::tui::listing::Listing;
+use crate::dashboard::tui::jobs::JobsView;
+use crate::dashboard::tui::listing::{Listing, View};
 use crate::dashboard::tui::screen::Screen;
 use crate::dashboard::tui::table::{self, Theme};
+use crate::model::job_list::JobScope;
 use crate::os::clock;
 use crate::scheduler::placement::Policy;
 use args::TopArgs;
@@ -26,13 +29,21 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     let choose = ChooseArgs { filters: filter.into_iter().collect(), pool, gpu, ..ChooseArgs::default() };
     let mut query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let mut hosts = query.fetch_and_print_warnings(console)?.table;
+    if args.view == View::Gpus {
+        OwnGpus::new().add_name(&query, &mut hosts)?;
+    }
     down_hosts::append_expired_hosts(&query, &mut hosts);
     let mut listing = Listing::new(clock::now(), hosts, args.sort, args.view, query.take_filters());
     if let Some(label) = &args.group {
         listing.group_by(label).map_err(|error| Failure::new(Exit::Usage, error, ""))?;
     }
     let theme = Theme { colours: console.colour_style() == ColourStyle::Colour, ascii: args.ascii };
-    if args.once || !console.is_terminal() {
+    let is_snapshot = args.once || !console.is_terminal();
+    if is_snapshot && args.view == View::Jobs {
+        let mut jobs = JobsView::default();
+        jobs.update(Ok(JobListCache::new(JobScope::All).fetch(&query)?));
+        console.print(&jobs.render_as_text(&listing))?;
+    } else if is_snapshot {
         let width = terminal_size::terminal_size().map_or(DEFAULT_WIDTH, |(width, _)| width.0);
         if usize::from(width) >= table::WIDE_LAYOUT_WIDTH_MIN {
             listing.trends = TrendCache::new().fetch(&query).unwrap_or_default();

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -10,15 +11,19 @@ use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, raise};
 use ratatui::crossterm::event::{Event, KeyEventKind, poll, read};
 
+use super::listing::View;
 use super::screen::{EventLoopAction, Screen};
 use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
 use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
+use crate::cli::job_list::{JobListCache, OwnGpus};
 use crate::cli::render::{ColourStyle, history, host_details};
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
+use crate::model::job::JobList;
+use crate::model::job_list::JobScope;
 use crate::model::{HistoryQuery, HostName};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
@@ -26,11 +31,12 @@ use crate::os::fs::atomic_file;
 /// The redraw interval, and the shortest refresh interval.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
-type PollResult = Result<(HostTable, LoadTrendByHost), Failure>;
+/// The hosts, their trends and, in the jobs view, the jobs.
+type PollResult = Result<(HostTable, LoadTrendByHost, Option<Result<Arc<JobList>, Failure>>), Failure>;
 
 /// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
-    let (updates, refresh) = start_polling(query.clone(), interval.max(REDRAW_INTERVAL))?;
+    let (updates, refresh) = start_polling(query.clone(), screen.listing.view, interval.max(REDRAW_INTERVAL))?;
     let mut app = App { screen, query, client, terminal: RawTerminal::open()?, host_history_text: String::new() };
     loop {
         updates.try_iter().for_each(|update| app.update(update));
@@ -64,23 +70,30 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
                 };
             }
         }
-        let _ = refresh.try_send(());
+        let _ = refresh.send(app.screen.listing.view);
     }
 }
 
-/// Returns the updates, and a channel that requests one immediately.
-fn start_polling(query: HostQuery, interval: Duration) -> io::Result<(Receiver<PollResult>, Sender<()>)> {
+/// Returns the updates, and a channel that requests one immediately. Other hosts are asked only if the view needs it.
+fn start_polling(
+    query: HostQuery,
+    mut view: View,
+    interval: Duration,
+) -> io::Result<(Receiver<PollResult>, Sender<View>)> {
     let (sender, updates) = channel::bounded(1);
-    let (refresh, requests) = channel::bounded(1);
-    let mut trends = TrendCache::new();
-    let mut fetch = move || -> PollResult {
+    let (refresh, requests) = channel::unbounded();
+    let (mut trends, mut own_gpus, mut jobs) = (TrendCache::new(), OwnGpus::new(), JobListCache::new(JobScope::All));
+    let mut fetch = move |view: View| -> PollResult {
         let mut table = query.fetch_host_table()?.table;
+        if view == View::Gpus {
+            own_gpus.add_name(&query, &mut table)?;
+        }
         down_hosts::append_expired_hosts(&query, &mut table);
-        Ok((table, trends.fetch(&query).unwrap_or_default()))
+        Ok((table, trends.fetch(&query).unwrap_or_default(), (view == View::Jobs).then(|| jobs.fetch(&query))))
     };
     thread::Builder::new().name("poll".to_owned()).spawn(move || {
-        while sender.send(fetch()).is_ok() {
-            let _ = requests.recv_timeout(interval);
+        while sender.send(fetch(view)).is_ok() {
+            view = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(view);
         }
     })?;
     Ok((updates, refresh))
@@ -98,7 +111,10 @@ struct App<'a> {
 impl App<'_> {
     fn update(&mut self, update: PollResult) {
         self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.message));
-        if let Ok((table, trends)) = update {
+        if let Ok((table, trends, jobs)) = update {
+            if let Some(jobs) = jobs {
+                self.screen.jobs.update(jobs.map_err(|failure| failure.message));
+            }
             self.screen.listing.update(clock::now(), table, trends);
             self.render_host_details();
         }

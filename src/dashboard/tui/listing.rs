@@ -42,6 +42,19 @@ pub enum View {
     Hosts,
     /// One row per GPU
     Gpus,
+    /// One row per running or waiting job, with totals per user
+    Jobs,
+}
+
+impl View {
+    /// The view that Tab leads to.
+    pub(super) fn next(self) -> Self {
+        match self {
+            Self::Hosts => Self::Gpus,
+            Self::Gpus => Self::Jobs,
+            Self::Jobs => Self::Hosts,
+        }
+    }
 }
 
 /// One line of the table. Numbers are indices into the host table.
@@ -128,8 +141,12 @@ impl Listing {
         self.refresh_rows_and_cursor();
     }
 
-    pub fn toggle_view(&mut self) {
-        self.view = if self.view == View::Hosts { View::Gpus } else { View::Hosts };
+    /// A filter for hosts means nothing for jobs, so it is cleared between those views.
+    pub fn set_view(&mut self, view: View) {
+        if (view == View::Jobs) != (self.view == View::Jobs) {
+            self.search.clear();
+        }
+        self.view = view;
         self.refresh_rows_and_cursor();
     }
 
@@ -213,6 +230,12 @@ impl Listing {
     }
 
     fn refresh_rows_and_cursor(&mut self) {
+        // The jobs view has its own rows. The selected host is kept for the return.
+        if self.view == View::Jobs {
+            self.rows.clear();
+            self.search_error = None;
+            return;
+        }
         self.filter_and_sort();
         self.build_rows();
         let row = self
@@ -293,6 +316,7 @@ impl Listing {
             }
             for &host in group {
                 match self.view {
+                    View::Jobs => {}
                     View::Hosts => self.rows.push(Row::Host(host)),
                     View::Gpus => {
                         let rows = gpu_rows(&host).into_iter().zip(lines.by_ref());
@@ -306,7 +330,7 @@ impl Listing {
 
 /// Whether lower-case `text` is the state of `gpu` or part of the name of one of its users.
 fn matches_gpu_state_or_user(gpu: &GpuRow, text: &str) -> bool {
-    gpu.state.as_str() == text || gpu.user_names.iter().any(|name| name.to_lowercase().contains(text))
+    gpu.state_label() == text || gpu.user_names.iter().any(|name| name.to_lowercase().contains(text))
 }
 
 /// Higher values sort first, and unknown ones last.

@@ -3,6 +3,7 @@
 #[allow(clippy::disallowed_methods, reason = "I/O layer: uses threads and processes")]
 pub mod app;
 mod gpu_bars;
+pub mod jobs;
 pub mod listing;
 mod pager;
 pub mod screen;

@@ -5,6 +5,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, Mo
 use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
 
+use super::jobs::JobsView;
 use super::listing::{Listing, SortKey, View};
 use super::pager::{Pager, scroll_delta, wrap};
 use super::table::{self, Theme};
@@ -23,9 +24,9 @@ pub const KEY_HELP: &[(&str, &str)] = &[
     ("Up, Down, j, k", "Select a row (also PgUp, PgDn, Home, End and the mouse)"),
     ("Enter", "Log in to the selected host"),
     ("s", "Show its details and history"),
-    ("Tab", "Switch between hosts and GPUs"),
+    ("Tab", "Switch between hosts, GPUs and jobs"),
     ("L", "Group by the next label"),
-    ("/, \\, F4", "Filter by name, label, GPU model or --where expression"),
+    ("/, \\, F4", "Filter by name, label, GPU model, user or --where expression"),
     ("Esc", "Clear tags and the typed filter, then command-line filters"),
     ("B N C M g U A", "Sort by best, name, CPU load, memory, GPUs, users or age"),
     ("same key again", "Reverse the order"),
@@ -75,6 +76,7 @@ enum InputMode {
 #[derive(Debug)]
 pub(crate) struct Screen {
     pub listing: Listing,
+    pub jobs: JobsView,
     pub theme: Theme,
     /// Why the last refresh failed.
     pub error: Option<String>,
@@ -92,6 +94,7 @@ impl Screen {
     pub fn new(listing: Listing, theme: Theme, is_readonly: bool) -> Self {
         Self {
             listing,
+            jobs: JobsView::default(),
             theme,
             error: None,
             status_message: String::new(),
@@ -158,7 +161,13 @@ impl Screen {
             (self.listing.selected().map(|host| host.name.clone()), self.listing.tagged_or_selected_host_names());
         match key {
             KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = InputMode::Filter,
-            KeyCode::Tab | KeyCode::BackTab => self.listing.toggle_view(),
+            KeyCode::Tab | KeyCode::BackTab => {
+                let next = self.listing.view.next();
+                self.listing.set_view(if key == KeyCode::Tab { next } else { next.next() });
+                return EventLoopAction::Refresh;
+            }
+            // The other characters act on hosts.
+            KeyCode::Char(char) if self.listing.view == View::Jobs && !"?hrq".contains(char) => self.scroll(key),
             KeyCode::Char('L') if self.listing.labels().is_empty() => {
                 self.status_message = "no host has labels".to_owned()
             }
@@ -217,6 +226,8 @@ impl Screen {
     fn scroll(&mut self, key: KeyCode) {
         if let InputMode::Pager(pager, _) = &mut self.mode {
             pager.scroll(key);
+        } else if self.listing.view == View::Jobs {
+            self.jobs.scroll(key);
         } else if let Some(rows) = scroll_delta(key, self.area.height.into()) {
             self.listing.select(self.listing.cursor.saturating_add_signed(rows));
         }
@@ -238,7 +249,9 @@ impl Screen {
         match mouse.kind {
             MouseEventKind::ScrollUp => self.scroll(KeyCode::Up),
             MouseEventKind::ScrollDown => self.scroll(KeyCode::Down),
-            MouseEventKind::Down(MouseButton::Left) if matches!(self.mode, InputMode::Table) => {
+            MouseEventKind::Down(MouseButton::Left)
+                if matches!(self.mode, InputMode::Table) && self.listing.view != View::Jobs =>
+            {
                 if (self.area.y..self.area.bottom()).contains(&mouse.row) {
                     self.listing.select(self.first_row + usize::from(mouse.row - self.area.y));
                 } else if mouse.row == HEADER_LINES - 1 && self.listing.view == View::Hosts {
@@ -272,18 +285,18 @@ impl Screen {
             let footer = wrap(&footer, width);
             let height = usize::from(area.height.saturating_sub(HEADER_LINES)).saturating_sub(footer.len());
             self.area = Rect { y: area.y + HEADER_LINES, height: height as u16, ..area };
-            // The row above the cursor stays visible, because it may be a group heading.
-            let cursor = self.listing.cursor;
-            self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
-            self.first_row = self.first_row.min(self.listing.rows.len().saturating_sub(height));
-            draw_line(
-                buffer,
-                area.y,
-                &table::format_totals(&self.listing, &self.listing.matching_indices),
-                Modifier::empty(),
-            );
             let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
-            table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
+            if self.listing.view == View::Jobs {
+                self.jobs.draw(&self.listing, Rect { height: body.height + 1, ..area }, self.theme, buffer);
+            } else {
+                // The row above the cursor stays visible, because it may be a group heading.
+                let cursor = self.listing.cursor;
+                self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
+                self.first_row = self.first_row.min(self.listing.rows.len().saturating_sub(height));
+                let totals = table::format_totals(&self.listing, &self.listing.matching_indices);
+                draw_line(buffer, area.y, &totals, Modifier::empty());
+                table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
+            }
             for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
                 draw_line(buffer, y, text, Modifier::BOLD);
             }
@@ -301,6 +314,7 @@ impl Screen {
             filters.iter().map(Filter::text).chain([&*typed]).filter(|text| !text.is_empty()).collect();
         match search_error {
             _ if parts.is_empty() => String::new(),
+            _ if self.listing.view == View::Jobs => format!("Filter: {}\n", parts.join("; ")),
             Some(error) => format!("Filter: {}\nNot applied: {error}\n", parts.join("; ")),
             None => format!(
                 "Filter: {}  ({} of {})\n",
@@ -314,13 +328,19 @@ impl Screen {
     fn prompt_text(&self) -> String {
         let list = |names: &[String]| fold_host_names(names.iter().map(String::as_str));
         match &self.mode {
+            InputMode::Filter if self.listing.view == View::Jobs => {
+                "Type an id, name, user, state or host  Enter keep  Esc clear".to_owned()
+            }
             InputMode::Filter => "Type a name, label or expression (gpus_free > 0)  Enter keep  Esc clear".to_owned(),
             InputMode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
             InputMode::Drain(names, reason) => format!("Reason for draining {}: {reason}_  (Esc cancels)", list(names)),
             InputMode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
             InputMode::Table | InputMode::Pager(..) if !self.status_message.is_empty() => self.status_message.clone(),
+            InputMode::Table | InputMode::Pager(..) if self.listing.view == View::Jobs => {
+                "Up/Down/PgUp/PgDn scroll  / filter  Tab hosts  ? help  q quit".to_owned()
+            }
             InputMode::Table | InputMode::Pager(..) => {
-                let view = if self.listing.view == View::Hosts { "GPUs" } else { "hosts" };
+                let view = if self.listing.view == View::Hosts { "GPUs" } else { "jobs" };
                 let drain = if self.is_readonly { "" } else { "d drain  " };
                 format!("Enter ssh  s details  / filter  Tab {view}  L group  {drain}? help  q quit")
             }

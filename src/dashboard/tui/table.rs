@@ -10,7 +10,7 @@ use super::listing::{Listing, Row, SortKey, View};
 use crate::cli::render::units;
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
-use crate::facts::{Gpus, Severity, UserPresence, drain_of};
+use crate::facts::{Gpus, QueueState, Severity, UserPresence, drain_of};
 use crate::model::{HostState, HostView, Timestamp};
 
 /// The terminal's capabilities.
@@ -22,7 +22,7 @@ pub(crate) struct Theme {
 }
 
 impl Theme {
-    fn foreground(self, colour: Color) -> Style {
+    pub(super) fn foreground(self, colour: Color) -> Style {
         if self.colours { Style::new().fg(colour) } else { Style::new() }
     }
 
@@ -180,13 +180,17 @@ pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
         }
     }
     let available = hosts.filter(|host| host.is_available());
-    let idle = |host: &HostView| Some((u64::from(host.cores?) * 100).saturating_sub(host.load1_hundredths?.into()));
-    let cores = available.clone().filter_map(idle).sum::<u64>() / 100;
-    let memory: u64 = available.clone().filter_map(|host| host.memory_available_mib).map(u64::from).sum();
-    let (free, total) = available
-        .filter_map(Gpus::from_host)
-        .fold((0, 0), |(free, total), gpus| (free + gpus.free_count().unwrap_or(0), total + gpus.list.len()));
-    let gpus = if total > 0 { format!(", {free} of {total} GPUs") } else { String::new() };
+    let cores = available.clone().filter_map(QueueState::unclaimed_core_hundredths).sum::<u64>() / 100;
+    let memory: u64 = available.clone().filter_map(QueueState::unclaimed_memory_mib).map(u64::from).sum();
+    let (free, set_aside, total) =
+        available.filter_map(Gpus::from_host).fold((0, 0, 0), |(free, set_aside, total), gpus| {
+            (free + gpus.free_count().unwrap_or(0), set_aside + gpus.set_aside_count(), total + gpus.list.len())
+        });
+    let gpus = match (total, set_aside) {
+        (0, _) => String::new(),
+        (_, 0) => format!(", {free} of {total} GPUs"),
+        _ => format!(", {free} of {total} GPUs ({set_aside} set aside)"),
+    };
     let plural = if cores == 1 { "" } else { "s" };
     format!("{text}; free: {cores} core{plural}, {}{gpus}", units::format_bytes(memory << 20))
 }
@@ -207,6 +211,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
     };
     match (listing.view, listing.rows.is_empty()) {
         (View::Hosts, true) => draw_text(buffer, left, area.y, "No matching hosts", width, bold),
+        (View::Jobs, _) => {}
         (View::Gpus, true) => draw_text(buffer, left, area.y, "No matching GPUs", width, bold),
         (View::Gpus, false) => {
             draw_text(buffer, left, area.y, &gpu_bars.heading(), width, bold);

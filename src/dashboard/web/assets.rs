@@ -23,6 +23,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("gpus.js", SCRIPT_CONTENT_TYPE, include_str!("assets/gpus.js")),
     ("host.js", SCRIPT_CONTENT_TYPE, include_str!("assets/host.js")),
     ("hosts.js", SCRIPT_CONTENT_TYPE, include_str!("assets/hosts.js")),
+    ("jobs.js", SCRIPT_CONTENT_TYPE, include_str!("assets/jobs.js")),
     ("main.js", SCRIPT_CONTENT_TYPE, include_str!("assets/main.js")),
     ("map.js", SCRIPT_CONTENT_TYPE, include_str!("assets/map.js")),
     ("route.js", SCRIPT_CONTENT_TYPE, include_str!("assets/route.js")),

@@ -9,7 +9,7 @@ use super::seats::Room;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search::{self, state_label};
 use crate::client::HostTable;
-use crate::facts::{Problem, UserPresence, drain_of};
+use crate::facts::{Problem, QueueState, UserPresence, drain_of};
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -36,6 +36,9 @@ struct HostSummary<'a> {
     cores: Option<u32>,
     memory_free: Option<u64>,
     memory_total: Option<u64>,
+    /// What is neither in use, reserved nor set aside.
+    cores_unclaimed: f64,
+    memory_unclaimed: u64,
     users: Option<u64>,
     console: bool,
     /// `warning` or `failing` if the host has problems.
@@ -89,6 +92,8 @@ pub(super) fn overview(
             load: host.load1_hundredths.filter(|_| is_up).map(|load| f64::from(load) / 100.0),
             cores: host.cores,
             memory_free: host.memory_available_mib.filter(|_| is_up).map(bytes),
+            cores_unclaimed: QueueState::unclaimed_core_hundredths(host).unwrap_or(0) as f64 / 100.0,
+            memory_unclaimed: QueueState::unclaimed_memory_mib(host).map_or(0, bytes),
             memory_total: host.memory_total_mib.map(bytes),
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: presence.is_some_and(|presence| presence.console),

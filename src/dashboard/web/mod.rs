@@ -9,6 +9,7 @@ mod assets;
 mod dashboard;
 mod feeds;
 mod http;
+pub(crate) mod jobs;
 pub mod listener;
 pub(crate) mod routes;
 pub(crate) mod seats;

@@ -7,6 +7,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use super::http::{Reply, TEXT_CONTENT_TYPE, header_accepts_token};
+use super::jobs::JobSource;
 use super::seats::Room;
 use super::source::{DataSource, Snapshot};
 use super::{assets, dashboard, feeds};
@@ -22,7 +23,7 @@ use crate::scheduler::placement::{Policy, SelectionCriteria, hosts_named, rank};
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
 const API_PARAMETERS: [&str; 3] = ["all", "port", "state"];
 
-const KNOWN_PATHS_TEXT: &str = "/, /api/v1/hosts, /api/v1/hosts/NAME, /api/v1/hosts/NAME/history, /api/v1/gpus, /api/v1/events, /metrics, /sd, /healthz";
+const KNOWN_PATHS_TEXT: &str = "/, /api/v1/hosts, /api/v1/hosts/NAME, /api/v1/hosts/NAME/history, /api/v1/gpus, /api/v1/jobs, /api/v1/events, /metrics, /sd, /healthz";
 
 /// Decoded query parameters.
 struct Query(Vec<(String, String)>);
@@ -36,6 +37,7 @@ impl Query {
 /// Everything that is served.
 pub(crate) struct WebApp {
     pub source: DataSource,
+    pub jobs: JobSource,
     /// Whether user counts, user names and console use are published.
     pub show_users: bool,
     pub rooms: Vec<Room>,
@@ -78,6 +80,7 @@ impl WebApp {
                 dashboard::overview(&table, &self.source.query.rank(&table), filter, &self.rooms, self.show_users)
             }
             "host" => self.host_details(query.get("name").unwrap_or_default())?.to_string(),
+            "jobs" => self.jobs.dashboard_json(self.show_users)?,
             "trends" => json!(self.source.trends().ok()).to_string(),
             "events" => json!(self.source.history(&HistoryQuery::Events).ok()).to_string(),
             _ => return Ok(not_found()),
@@ -123,6 +126,7 @@ impl WebApp {
                 rows.sort_by(|a, b| natural_order(&a.host, &b.host));
                 Reply::json(render::gpus::format_json(&rows))
             }
+            (["api", "v1", "jobs"], _) => Reply::json(self.jobs.api_json()?),
             (["api", "v1", "events"], _) => {
                 Reply::json(render::json::history(&self.source.history(&HistoryQuery::Events)?))
             }

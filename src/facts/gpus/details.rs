@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{GPUS_MAX, Gpu, GpuUnusableReason, pack_entries, unpack_entry};
+use crate::facts::QueueState;
 use crate::model::OptionalFacts;
 
 pub(super) const STATUS_FACT_NUMBER: u32 = 29;
@@ -47,9 +48,11 @@ pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu])
     let [temperatures, durations, users] = [TEMPERATURES_FACT_NUMBER, DURATIONS_FACT_NUMBER, USERS_FACT_NUMBER]
         .map(|number| report.get(number).unwrap_or_default());
     let users = read_users(users).unwrap_or_default();
+    let set_aside_gpus = QueueState::from_facts(report).set_aside_gpus;
     for (gpu, status) in gpus.iter_mut().zip(statuses(report)) {
         let slot = gpu.slot;
         (gpu.reserved, gpu.unusable) = (status.reserved, status.unusable);
+        gpu.set_aside = set_aside_gpus & (1 << slot) != 0 && !status.reserved && status.unusable.is_none();
         gpu.temperature_celsius =
             unpack_entry(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
         gpu.state_seconds = unpack_entry(durations, slot).map(read_duration);

@@ -43,6 +43,8 @@ pub struct Gpu {
     pub unified_memory: bool,
     /// Whether a job has reserved it.
     pub reserved: bool,
+    /// Whether it is idle, but kept for a waiting job.
+    pub set_aside: bool,
     /// The core temperature.
     pub temperature_celsius: Option<u8>,
     /// Why it cannot run jobs.
@@ -74,7 +76,7 @@ impl Gpu {
     /// Its state. A reserved GPU stays `Reserved` while its job computes.
     #[must_use]
     pub fn state(&self) -> GpuState {
-        match (self.unusable, self.reserved, self.free) {
+        match (self.unusable, self.reserved || self.set_aside, self.free) {
             (Some(GpuUnusableReason::Failed), ..) => GpuState::Failed,
             (Some(_), ..) => GpuState::Unavailable,
             (None, true, _) => GpuState::Reserved,
@@ -178,7 +180,7 @@ impl GpuUnusableReason {
 pub enum GpuState {
     /// Idle and not reserved.
     Free,
-    /// Reserved through peermon.
+    /// Reserved through peermon, or set aside for a waiting job.
     Reserved,
     /// In use without a reservation.
     Busy,

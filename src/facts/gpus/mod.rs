@@ -21,6 +21,7 @@ use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
 use super::fields::{Field, HostDetailSection, Unit, Value, number};
 use super::flags::HostFlags;
+use super::scheduling::QueueState;
 use crate::model::{HostView, OptionalFacts};
 pub use device::{Gpu, GpuState, GpuUnusableReason, GpuVendor};
 pub use publisher::{GpuPublisher, GpuReservation};
@@ -250,9 +251,22 @@ impl Gpus {
 
     /// The number of requests queued at `host`, or `None` if it does not report one.
     #[must_use]
-    pub fn queued_request_count(host: &HostView) -> Option<u8> {
-        let reported = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
-        reported.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))
+    pub fn queued_request_count(host: &HostView) -> Option<u32> {
+        // Older versions report only this byte, which stops at 255.
+        let capped = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
+        let capped = capped.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
+        Some(QueueState::from_host(host).waiting.max(capped.into()))
+    }
+
+    /// Names `user` for the reserved GPUs of `host` that are in the mask `slots` and have no user yet.
+    pub fn add_user_to_reserved(host: &mut HostView, slots: u32, user: &str) {
+        let mut list = Self::from_host_including_unusable(host).unwrap_or_default().list;
+        for gpu in &mut list {
+            if gpu.reserved && slots & (1 << gpu.slot) != 0 && gpu.user_names.is_empty() {
+                gpu.user_names.push(user.to_owned());
+            }
+        }
+        details::write_users(&list, usize::MAX, &mut host.further);
     }
 
     /// Describes a driver problem or failed cards at `host`: the conditions that fail the GPU health check.
@@ -296,14 +310,22 @@ impl Gpus {
         (self.list.is_empty() || known.clone().next().is_some()).then(|| known.filter(|free| *free).count() as u64)
     }
 
+    /// The number of idle GPUs that are kept for a waiting job.
+    #[must_use]
+    pub fn set_aside_count(&self) -> usize {
+        self.list.iter().filter(|gpu| gpu.set_aside).count()
+    }
+
     /// A short description such as `3/8 free, 2 reserved`.
     #[must_use]
     pub fn summary(&self) -> String {
         let (total, reserved) = (self.list.len(), self.list.iter().filter(|gpu| gpu.reserved).count());
         match (self.trouble, self.free_count()) {
             (Some(trouble), _) => trouble.as_str().to_owned(),
-            (None, Some(free)) if reserved > 0 => format!("{free}/{total} free, {reserved} reserved"),
-            (None, Some(free)) => format!("{free}/{total} free"),
+            (None, Some(free)) => [(reserved, "reserved"), (self.set_aside_count(), "set aside")]
+                .into_iter()
+                .filter(|(count, _)| *count > 0)
+                .fold(format!("{free}/{total} free"), |text, (count, state)| format!("{text}, {count} {state}")),
             (None, None) => format!("{total} in an unknown state"),
         }
     }

@@ -22,14 +22,14 @@ pub struct GpuReservation {
     pub since: Timestamp,
 }
 
-/// Tracks when each slot entered its current state.
+/// Tracks when each slot entered its current state, which includes whether it is set aside.
 #[derive(Clone, Debug, Default)]
 pub struct GpuPublisher {
-    state_and_start_times: Vec<(GpuState, Timestamp)>,
+    state_and_start_times: Vec<((GpuState, bool), Timestamp)>,
 }
 
 impl GpuPublisher {
-    /// Marks reserved GPUs as taken, and adds owners, durations and the number of waiting requests.
+    /// Marks GPUs that are reserved or set aside as taken, and adds owners, durations and the number of waiting requests.
     ///
     /// Call this after all other facts are set. An oversized report would not be sent at all, so durations,
     /// temperatures and user names get only the room that is left.
@@ -41,18 +41,19 @@ impl GpuPublisher {
         queue_len: usize,
     ) {
         let mut gpus = Gpus::decode(&facts.report_facts, &facts.metadata_facts).unwrap_or_default().list;
-        self.state_and_start_times.resize(gpus.len(), (GpuState::Unknown, now));
+        self.state_and_start_times.resize(gpus.len(), ((GpuState::Unknown, false), now));
         if gpus.is_empty() {
             return;
         }
         for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.state_and_start_times) {
             let reservation = reservations.iter().find(|reservation| reservation.gpus & (1 << gpu.slot) != 0);
             gpu.reserved = reservation.is_some();
+            gpu.set_aside &= !gpu.reserved;
             gpu.user_names.extend(reservation.and_then(|reservation| reservation.user.clone()));
-            if *state != gpu.state() {
-                (*state, *since) = (gpu.state(), now);
+            if *state != (gpu.state(), gpu.set_aside) {
+                (*state, *since) = ((gpu.state(), gpu.set_aside), now);
             }
-            if let (GpuState::Reserved, Some(reservation)) = (*state, reservation) {
+            if let (GpuState::Reserved, Some(reservation)) = (gpu.state(), reservation) {
                 *since = reservation.since;
             }
         }

@@ -93,13 +93,11 @@ fn encode_entry(gpu: &Gpu) -> [u8; 3] {
     [flags, used, gpu.utilization_percent.map_or(UNKNOWN_VALUE, |percent| percent.min(100))]
 }
 
-/// Marks the reserved GPUs of `list` as taken.
+/// Marks the GPUs that are reserved or set aside as taken.
 pub(super) fn mark_reserved(gpus: &[Gpu], report: &mut OptionalFacts) {
-    update_gpu_flags(
-        gpus.len(),
-        report,
-        |slot, flags| if gpus[slot].reserved { (flags & !FREE_BIT) | NOT_FREE_BIT } else { flags },
-    );
+    update_gpu_flags(gpus.len(), report, |slot, flags| {
+        if gpus[slot].reserved || gpus[slot].set_aside { (flags & !FREE_BIT) | NOT_FREE_BIT } else { flags }
+    });
 }
 
 pub(super) fn hide_user_counts(report: &mut OptionalFacts) {

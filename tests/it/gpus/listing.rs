@@ -1,6 +1,6 @@
 //! `peermon gpus`.
 
-use peermon::facts::{GpuPublisher, GpuReservation, GpuUnusableReason};
+use peermon::facts::{GpuPublisher, GpuReservation, GpuUnusableReason, QueueState};
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::{Value, json};
 
@@ -54,12 +54,48 @@ fn gpu_json_field_names_are_stable() {
         "host": "node2", "index": 1, "vendor": "nvidia", "model": "A100", "mig": false,
         "memory_total_bytes": 40_u64 << 30, "memory_used_bytes": 20_u64 << 30, "utilization_percent": 97,
         "temperature_celsius": 71, "state": "busy", "state_seconds": 1, "user_names": ["ada"], "host_waiting": 3,
-        "note": null,
+        "note": null, "set_aside": false,
     });
     assert_eq!((&listing["schema"], &listing["gpus"][1]), (&json!(1), &expected));
     // `serve` publishes gpu_list without --people.
     let field = run_against(&daemon, "query --json --fields gpu_list").stdout;
     assert!(field.contains("A100") && !field.contains("bob"), "{field}");
+}
+
+/// Of three idle GPUs, the first is reserved and the second set aside.
+pub(super) fn host_with_set_aside_gpu() -> HostView {
+    let mut facts = gpu_facts(vec![idle_gpu("A100", 40_960); 3]);
+    QueueState {
+        waiting: 1_000,
+        set_aside_gpus: 0b10,
+        reserved_cpus: 3,
+        set_aside_cpus: 1,
+        reserved_memory_mib: 2_048,
+        set_aside_memory_mib: 0,
+    }
+    .add_to_facts(&mut facts);
+    let job = GpuReservation { gpus: 1, user: None, since: Timestamp::ZERO };
+    GpuPublisher::default().add_reservations_to_facts(Timestamp::ZERO, &mut facts, &[job], 1_000);
+    HostView { cores: Some(8), load1_hundredths: Some(0), ..peer_view("node1", &facts) }
+}
+
+#[test]
+fn set_aside_gpu_is_free_in_no_view() {
+    let daemon = FakeDaemon::with_hosts(vec![host_with_set_aside_gpu()]);
+    for (line, expected) in [
+        ("gpus", "node1 1 A100 0.2/40.0 GiB 0% - set aside 1 s 1000"),
+        ("show node1", "1 A100 0.2/40.0 GiB 0% - set aside"),
+        ("show node1", "CPUs 3 reserved, 1 set aside Memory 2.0 GiB reserved Waiting 1000"),
+        ("top --view gpus", "1 of 3 GPUs (1 set aside)"),
+        ("top", "free: 4 cores"),
+        ("query --output csv --fields name,gpus_free", "node1,1"),
+        ("query --json --fields gpu_list", r#""reserved":false,"set_aside":true"#),
+        ("gpus --json", r#""state":"reserved","set_aside":true"#),
+    ] {
+        let text = run_against(&daemon, line).stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(text.contains(expected), "{line}: {text}");
+    }
+    assert_eq!(run_against(&daemon, "gpus --free").stdout.lines().count(), 2);
 }
 
 #[test]

@@ -34,3 +34,19 @@ fn mixed_vendors_get_distinct_gpu_labels() {
     let labels: Vec<&str> = lines.iter().filter_map(|line| line.split(',').next()).collect();
     assert_eq!(labels, [r#"gpu="0""#, r#"gpu="1""#]);
 }
+
+#[test]
+fn set_aside_gpu_and_long_queue_are_exported() {
+    let host = super::listing::host_with_set_aside_gpu();
+    let gpus_with_1 = |name: &str, label: &str| -> Vec<String> {
+        let lines = samples(&host, name).into_iter().filter(|line| line.contains(label) && line.ends_with(" 1"));
+        lines.map(|line| line[..7].to_owned()).collect()
+    };
+    assert_eq!(gpus_with_1("gpu_set_aside", ""), [r#"gpu="1""#]);
+    assert_eq!(gpus_with_1("gpu_state", "\"free\""), [r#"gpu="2""#]);
+    let text = metrics::text(&[&host], false, false, std::slice::from_ref(&host), None, false);
+    assert!(
+        text.lines().any(|line| line.starts_with("peermon_gpu_waiting_requests") && line.ends_with(" 1000")),
+        "{text}"
+    );
+}

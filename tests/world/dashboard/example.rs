@@ -8,6 +8,7 @@ use peermon::facts::{
     DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts,
     HostFlags, TMP_DIR_NAME, UserPresence, add_custom_error, add_custom_facts,
 };
+use peermon::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
 use peermon::model::{HostState, HostView, Timestamp};
 
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
@@ -134,4 +135,29 @@ pub fn lab_with_markup() -> FakeDaemon {
     history.record_host_samples(time_ago(50), [rows::host("node1")].into_iter());
     history.record_host_samples(time_ago(0), [host.clone()].into_iter());
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![host]), history, time_ago(0)))))
+}
+
+/// Two running jobs, and a waiting sweep of 60. One user's name is hidden, and another's and a label have markup.
+pub fn lab_with_jobs() -> FakeDaemon {
+    let job = |number: u64, user: Option<&str>, label: Option<String>, hosts: &[&str]| JobSummary {
+        id: JobId::from_random(number),
+        user: user.map(str::to_owned),
+        is_own: false,
+        label,
+        state: if hosts.is_empty() { JobState::Waiting } else { JobState::Running },
+        origin: None,
+        hosts: hosts.iter().map(|name| name.parse().unwrap()).collect(),
+        host_count: u16::try_from(hosts.len().max(1)).unwrap(),
+        resources: Resources { gpus: 2, cpus: 0, memory_mib: 0 },
+        age_seconds: 300,
+        gpu_idle_seconds: None,
+        reason: hosts.is_empty().then_some(WaitReason::Gpus),
+        time_limit_seconds: None,
+        pids: Vec::new(),
+    };
+    let mut jobs =
+        vec![job(0, Some("<i>user"), Some("<i>label".to_owned()), &["gpu1", "gpu2"]), job(1, None, None, &["gpu3"])];
+    jobs.extend((1..=60).map(|number| job(1 + number, Some("ada"), Some(format!("sweep-{number}")), &[])));
+    let list = JobList { jobs, silent_hosts: vec!["node4".parse().unwrap()], hides_names: true, ..JobList::default() };
+    FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table((1..=4).map(host).collect()), list))))
 }

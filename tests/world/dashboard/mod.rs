@@ -168,6 +168,23 @@ fn markup_in_host_data_is_escaped() {
 }
 
 #[test]
+fn jobs_view_shows_totals_and_names_as_text() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab_with_jobs();
+    let (_server, browser) = open_page(&daemon, "#/jobs");
+    browser.wait_until(&texts_script("td.total-user"), &json!(["<i>user", "ada", "(hidden)"]));
+    assert_eq!(browser.evaluate(&texts_script("td.total-gpus")), json!(["4", "0", "2"]));
+    assert_eq!(browser.evaluate(&texts_script("td.total-waiting")), json!(["0", "60", "0"]));
+    ["<i>label", "node4 did not answer", "names are hidden"].into_iter().for_each(|text| browser.wait_for_text(text));
+    assert_eq!(browser.evaluate(&count_script("i")), 0);
+    browser.interact("#filter", Some("sweep-60"));
+    browser.wait_until(&texts_script("td.position"), &json!(["60"]));
+    browser.check_log();
+}
+
+#[test]
 fn dashboard_views_pass_accessibility_checks() {
     if is_browser_missing() || skip::unless_installed(&["/usr/bin/npm"]) {
         return;
@@ -175,9 +192,8 @@ fn dashboard_views_pass_accessibility_checks() {
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/web");
     assert!(Command::new(tools.join("install")).status().unwrap().success());
     let axe = fs::read_to_string(tools.join("node_modules/axe-core/axe.min.js")).unwrap();
-    let daemon = example::lab(12);
-    let (server, browser) = open_page(&daemon, "");
-    browser.command("execute/sync", &json!({ "script": axe, "args": [] }));
+    let (daemon, jobs_daemon) = (example::lab(12), example::lab_with_jobs());
+    let ((server, browser), jobs_server) = (open_page(&daemon, ""), Server::start(&jobs_daemon, ""));
     let violations = "axe.run().then(result => result.violations.map(rule => [rule.id, rule.nodes[0].html, rule.nodes[0].failureSummary]))";
     for (screen, theme) in [(DESKTOP, "light"), (PHONE, "dark")] {
         browser.resize(screen);
@@ -186,11 +202,16 @@ fn dashboard_views_pass_accessibility_checks() {
             ("grid", ".grid"),
             ("rooms", ".rooms"),
             ("gpus", ".model"),
+            ("jobs", ".position"),
             ("events", ".event"),
             ("host/gpu1", ".plot"),
         ] {
-            browser.visit(server.port, &format!("#/{view}?theme={theme}&group=room"));
+            let port = if view == "jobs" { jobs_server.port } else { server.port };
+            browser.visit(port, &format!("#/{view}?theme={theme}&group=room"));
             browser.wait_until(&format!("{} > 0", count_script(element)), &json!(true));
+            if browser.evaluate("typeof axe") == "undefined" {
+                browser.command("execute/sync", &json!({ "script": axe, "args": [] }));
+            }
             assert_eq!(browser.evaluate(violations), json!([]), "{view}, {theme}");
             assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), screen.0, "{view}");
         }

@@ -159,6 +159,29 @@ fn unix_listener_replaces_only_stale_socket() {
 }
 
 #[test]
+fn option_no_people_hides_names_of_jobs() {
+    let daemon = example::lab_with_jobs();
+    let (default_server, private_server) = (Server::start(&daemon, ""), Server::start(&daemon, "--no-people"));
+    for path in ["/api/v1/jobs", "/data/jobs"] {
+        let (public, private) = (default_server.get(path), private_server.get(path));
+        assert!(["\"ada\"", "sweep-1"].iter().all(|name| public.contains(name) && !private.contains(name)), "{path}");
+        assert_eq!(private.matches("\"state\":\"waiting\"").count(), 60, "{path}");
+    }
+    assert!(private_server.get("/data/jobs").contains("--people"));
+}
+
+#[test]
+fn many_viewers_share_one_job_listing() {
+    let daemon = example::lab_with_jobs();
+    let server = Server::start(&daemon, "");
+    let start = std::time::Instant::now();
+    for path in ["/api/v1/jobs", "/data/jobs"].repeat(20) {
+        server.get(path);
+    }
+    assert!((1..=1 + start.elapsed().as_secs() / 2).contains(&daemon.job_listings()));
+}
+
+#[test]
 fn option_no_people_hides_users_everywhere() {
     let daemon = example::lab(12);
     let (default_server, private_server) = (Server::start(&daemon, ""), Server::start(&daemon, "--no-people"));

@@ -27,6 +27,11 @@ pub(super) const METRICS: &[Metric] = &[
         samples: |host| uniquely_numbered_rows(host).iter().flat_map(state_samples).collect(),
     },
     Metric {
+        name: "peermon_gpu_set_aside",
+        help: "1 if a GPU is idle, but kept for a waiting job; its state is then reserved",
+        samples: |host| samples_per_gpu(host, |gpu| Some(f64::from(gpu.set_aside))),
+    },
+    Metric {
         name: "peermon_gpu_state_duration_seconds",
         help: "Time for which a GPU has been in its current state",
         samples: |host| samples_per_gpu(host, |gpu| Some(gpu.state_seconds? as f64)),

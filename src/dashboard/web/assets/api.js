@@ -20,6 +20,8 @@
  * @property {number | null} load
  * @property {number | null} cores
  * @property {number | null} memory_free
+ * @property {number} cores_unclaimed Neither in use, reserved nor set aside.
+ * @property {number} memory_unclaimed
  * @property {number | null} memory_total
  * @property {number | null} users
  * @property {boolean} console
@@ -40,11 +42,43 @@
  * @property {number | null} utilization_percent
  * @property {number | null} temperature_celsius
  * @property {string} state
+ * @property {boolean} set_aside
  * @property {number | null} state_seconds
  * @property {string[]} user_names
  * @property {number | null} host_waiting
  * @property {string | null} note
  */
+
+/**
+ * The keys of `peermon jobs --json` that the jobs view uses.
+ * @typedef {object} Job
+ * @property {string} id
+ * @property {string | null} name
+ * @property {string | null} user
+ * @property {"running" | "waiting"} state
+ * @property {string[]} hosts
+ * @property {number} host_count
+ * @property {number} gpus
+ * @property {number} cpus
+ * @property {number} memory_bytes
+ * @property {number} age_seconds
+ * @property {number | null} time_limit_seconds
+ * @property {number | null} gpu_idle_seconds
+ * @property {string | null} reason
+ */
+
+/**
+ * @typedef {object} UserTotals
+ * @property {string | null} user Null for all users whose names are hidden.
+ * @property {number} running
+ * @property {number} waiting
+ * @property {number} gpus
+ * @property {number} cpus
+ * @property {number} memory_bytes
+ * @property {number} gpus_waiting
+ */
+
+/** @typedef {{jobs: Job[], users: UserTotals[], notices: string[]}} Jobs */
 
 /**
  * The fields of `peermon query --json` that the host page uses.

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { UNKNOWN, bytes, count, duration, percent, ratio } from "./format.js";
-import { capacityCard, freeGpus, labelGroups, sum } from "./summary.js";
+import { capacityCard, freeGpus, gpuState, labelGroups, sum } from "./summary.js";
 import { table } from "./table.js";
 import { badge, card, hostLink, meter, placeholder } from "./widgets.js";
 
@@ -10,13 +10,13 @@ import { badge, card, hostLink, meter, placeholder } from "./widgets.js";
 /** @import { Column } from "./table.js" */
 
 /** The sort order of the states. */
-const STATES = ["free", "reserved", "busy", "unavailable", "unknown", "failed"];
+const STATES = ["free", "set aside", "reserved", "busy", "unavailable", "unknown", "failed"];
 
 /** @type {Column<Gpu>[]} */
 const COLUMNS = [
   { id: "name", title: "Host", value: (gpu) => gpu.host, cell: (gpu) => hostLink(gpu.host) },
   { id: "index", title: "GPU", value: (gpu) => gpu.index, cell: (gpu) => gpu.index },
-  { id: "state", title: "State", value: (gpu) => STATES.indexOf(gpu.state), cell: (gpu) => badge(gpu.state) },
+  { id: "state", title: "State", value: (gpu) => STATES.indexOf(gpuState(gpu)), cell: (gpu) => badge(gpuState(gpu)) },
   { id: "model", title: "Model", value: (gpu) => gpu.model, cell: (gpu) => gpu.model },
   {
     id: "memory",
@@ -72,7 +72,7 @@ const key = (gpu) => `${gpu.host} ${gpu.vendor} ${gpu.index}`;
 export function gpuCards(hosts) {
   const gpus = hosts.flatMap((host) => host.gpus);
   /** @param {string} state */
-  const tally = (state) => count(gpus.filter((gpu) => gpu.state === state).length);
+  const tally = (state) => count(gpus.filter((gpu) => gpuState(gpu) === state).length);
   // A request can wait at several hosts at once, so the queues cannot be added up.
   const queues = hosts.map((host) => host.gpus[0]?.host_waiting ?? 0);
   return h(
@@ -80,6 +80,7 @@ export function gpuCards(hosts) {
     { class: "cards" },
     capacityCard("GPUs free", sum(hosts, freeGpus), gpus.length),
     card("Reserved", tally("reserved"), "through peermon"),
+    gpus.some((gpu) => gpu.set_aside) && card("Set aside", tally("set aside"), "for a waiting job"),
     card("Busy", tally("busy"), "not reserved"),
     card("Failed", tally("failed"), ""),
     card("Requests waiting", count(Math.max(0, ...queues)), "in the longest queue"),

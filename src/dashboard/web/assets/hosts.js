@@ -3,7 +3,7 @@
 import { sparkline } from "./chart.js";
 import { h } from "./dom.js";
 import { UNKNOWN, bytes, duration, ratio } from "./format.js";
-import { freeGpus, labelGroups } from "./summary.js";
+import { freeGpus, gpuState, labelGroups } from "./summary.js";
 import { table } from "./table.js";
 import { badge, hostLink, meter } from "./widgets.js";
 
@@ -42,7 +42,7 @@ const memoryShare = (host) => ratio(memoryUsed(host), host.memory_total);
 
 /** @param {Host} host */
 function gpuCell(host) {
-  const pips = host.gpus.map((gpu) => h("span", { class: gpu.state, title: `${gpu.model}: ${gpu.state}` }));
+  const pips = host.gpus.map((gpu) => h("span", { class: gpu.state, title: `${gpu.model}: ${gpuState(gpu)}` }));
   const text = h("span", {}, freeGpus(host), h("small", {}, ` / ${pips.length}`));
   return pips.length > 0 && h("span", { class: "meter" }, text, h("span", { class: "pips" }, pips));
 }

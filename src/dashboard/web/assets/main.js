@@ -7,18 +7,21 @@ import { count, dateTime, duration, naturalOrder, plural, preciseClock } from ".
 import { gpuCards, gpuTable } from "./gpus.js";
 import { hostPage } from "./host.js";
 import { hostTable } from "./hosts.js";
+import { jobCards, jobTable, matchingJobs, userTotals } from "./jobs.js";
 import { grid, hasRooms, roomMap } from "./map.js";
 import { link, reloadRoute, route, setOptions } from "./route.js";
 import { summaryCards } from "./summary.js";
 import { placeholder, select } from "./widgets.js";
 
-/** @import { Details, History, Host, Overview, Trends } from "./api.js" */
+/** @import { Details, History, Host, Jobs, Overview, Trends } from "./api.js" */
 
 const POLL_MS = 2000;
 const STALE_MS = 10_000;
 const TYPING_PAUSE_MS = 200;
 
-const VIEWS = new Map(Object.entries({ hosts: "Hosts", grid: "Grid", rooms: "Rooms", gpus: "GPUs", events: "Events" }));
+const VIEWS = new Map(
+  Object.entries({ hosts: "Hosts", grid: "Grid", rooms: "Rooms", gpus: "GPUs", jobs: "Jobs", events: "Events" }),
+);
 const THEMES = Object.entries({ "": "Auto theme", light: "Light", dark: "Dark" });
 
 const header = /** @type {HTMLElement} */ (document.getElementById("header"));
@@ -32,6 +35,8 @@ const details = new Resource("host", 0, draw);
 const trends = new Resource("trends", 15_000, draw);
 /** @type {Resource<History | null>} */
 const events = new Resource("events", 3000, draw);
+/** @type {Resource<Jobs>} */
+const jobs = new Resource("jobs", 0, draw);
 
 /** @type {string | undefined} */
 let assetVersion;
@@ -54,6 +59,7 @@ function detailsQuery() {
 async function refresh() {
   await overview.refresh(String(new URLSearchParams({ q: route.q })));
   if (route.view === "hosts") await trends.refresh();
+  else if (route.view === "jobs") await jobs.refresh();
   else if (route.view === "events") await events.refresh();
   else if (route.view === "host") await details.refresh(detailsQuery());
 }
@@ -98,6 +104,28 @@ function filterTyped(event) {
 }
 
 /**
+ * @param {string} label
+ * @param {string} hint
+ */
+function filterInput(label, hint, isInvalid = false) {
+  return h("input", {
+    id: "filter",
+    type: "search",
+    value: route.q,
+    oninput: filterTyped,
+    maxlength: 500,
+    placeholder: hint,
+    autocomplete: "off",
+    autocapitalize: "off",
+    spellcheck: "false",
+    "aria-label": label,
+    "aria-keyshortcuts": "/",
+    "aria-invalid": isInvalid,
+    "aria-describedby": "filter-result",
+  });
+}
+
+/**
  * @param {Overview} data
  * @param {number} matching
  */
@@ -114,24 +142,29 @@ function toolbar({ hosts, filter_error }, matching) {
   return h(
     "div",
     { class: "toolbar", role: "search" },
-    h("input", {
-      id: "filter",
-      type: "search",
-      value: route.q,
-      oninput: filterTyped,
-      maxlength: 500,
-      placeholder: "Filter by name, or try gpus_free > 0",
-      autocomplete: "off",
-      autocapitalize: "off",
-      spellcheck: "false",
-      "aria-label": "Filter hosts",
-      "aria-keyshortcuts": "/",
-      "aria-invalid": Boolean(filter_error),
-      "aria-describedby": "filter-result",
-    }),
+    filterInput("Filter hosts", "Filter by name, or try gpus_free > 0", Boolean(filter_error)),
     canGroup && select("Grouping", route.group, groupings, (group) => setOptions({ group })),
     h("p", { id: "filter-result", role: "status" }, result),
   );
+}
+
+function jobsPage() {
+  const { value: data, error, time } = jobs;
+  if (!data) return [placeholder(error ? `Cannot list jobs: ${error}.` : "Loading…")];
+  const rows = matchingJobs(data.jobs);
+  const result = route.q && `${count(rows.length)} of ${plural(data.jobs.length, "job")}`;
+  return [
+    error && h("p", { class: "notice warn" }, `Showing the jobs of ${dateTime(time)}: ${error}.`),
+    jobCards(data),
+    ...userTotals(data),
+    h(
+      "div",
+      { key: "toolbar", class: "toolbar", role: "search" },
+      filterInput("Filter jobs", "Filter by id, name, user, state or host"),
+      h("p", { id: "filter-result", role: "status" }, result),
+    ),
+    jobTable(data.jobs, rows),
+  ];
 }
 
 /** @param {Host[]} hosts */
@@ -174,6 +207,7 @@ function content(title) {
   if (!data) return [heading, placeholder("Waiting for data…")];
   if (route.view === "host")
     return hostPage(currentHost(), details.query === detailsQuery() ? details.value : undefined, details.time);
+  if (route.view === "jobs") return [heading, ...jobsPage()];
   const hosts = data.hosts.filter((host) => host.matches);
   return [
     heading,

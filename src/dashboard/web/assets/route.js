@@ -28,11 +28,12 @@ function fragment({ view, host, ...parameters }) {
 }
 
 /**
- * The URL of another view with the same filter, grouping and theme.
+ * The URL of another view with the same grouping and theme, and the same filter if both filter the same things.
  * @param {string} view
  */
 export function link(view, host = "") {
-  return fragment({ ...route, view, host, sort: "", rows: "", range: "" });
+  const q = (view === "jobs") === (route.view === "jobs") ? route.q : "";
+  return fragment({ ...route, view, host, q, sort: "", rows: "", range: "" });
 }
 
 /**

@@ -5,7 +5,7 @@ import { bytes, count, naturalOrder, plural, ratio } from "./format.js";
 import { route } from "./route.js";
 import { bar, card, panel, sshCommand } from "./widgets.js";
 
-/** @import { Host } from "./api.js" */
+/** @import { Gpu, Host } from "./api.js" */
 /** @import { Group } from "./table.js" */
 
 /**
@@ -14,11 +14,14 @@ import { bar, card, panel, sshCommand } from "./widgets.js";
  */
 export const sum = (hosts, value) => hosts.reduce((total, host) => total + Number(value(host) ?? 0), 0);
 
+/** @param {Gpu} gpu */
+export const gpuState = (gpu) => (gpu.set_aside ? "set aside" : gpu.state);
+
 /** @param {Host} host */
 export const freeGpus = (host) => host.gpus.filter((gpu) => gpu.state === "free").length;
 
 /** @param {Host} host */
-const freeCores = (host) => (host.rank ? Math.max((host.cores ?? 0) - (host.load ?? 0), 0) : 0);
+const freeCores = (host) => (host.rank ? host.cores_unclaimed : 0);
 
 /** @param {Host} host */
 const isUp = (host) => host.status === "up" || host.status === "collector";
@@ -46,7 +49,7 @@ function hostsCard(hosts) {
 function bestCard(hosts) {
   const [best] = hosts.filter((host) => host.rank).sort((a, b) => Number(a.rank) - Number(b.rank));
   if (!best) return panel("Best host", h("p", {}, "No host is available."));
-  const free = `${plural(Math.round(freeCores(best)), "core")} and ${bytes(best.memory_free)} free`;
+  const free = `${plural(Math.round(freeCores(best)), "core")} and ${bytes(best.memory_unclaimed)} free`;
   return panel("Best host", sshCommand(best.name), h("small", {}, free));
 }
 
@@ -58,7 +61,7 @@ export function summaryCards(hosts) {
   const workers = hosts.filter((host) => host.status === "up" || host.status === "drained");
   const cores = sum(workers, (host) => host.cores);
   const memory = sum(workers, (host) => host.memory_total);
-  const freeMemory = sum(workers, (host) => host.rank && host.memory_free);
+  const freeMemory = sum(workers, (host) => host.rank && host.memory_unclaimed);
   const gpus = sum(hosts, (host) => host.gpus.length);
   return h(
     "div",

@@ -9,9 +9,9 @@ const COPIED_MS = 2000;
 
 /** @type {Record<string, string[]>} */
 const TONES = {
-  good: ["up", "free", "joined", "back", "undrained", "recovered"],
+  good: ["up", "free", "joined", "back", "undrained", "recovered", "running"],
   info: ["reserved", "busy"],
-  warn: ["drained", "late", "suspected", "warning"],
+  warn: ["drained", "late", "suspected", "warning", "set aside", "waiting"],
   bad: ["down", "dead", "failed", "failing"],
 };
 

@@ -1,0 +1,75 @@
+//! Fetches the job list for views that refresh, and adds the user's own name to the GPUs that they have reserved.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::exit::{Exit, Failure};
+use super::host_query::HostQuery;
+use crate::client::HostTable;
+use crate::facts::Gpus;
+use crate::model::HostView;
+use crate::model::job::JobList;
+use crate::model::job_list::JobScope;
+use crate::os::process::{privileges, processes};
+
+/// Each listing asks every host, so a result is reused for this long, and longer for each job in it.
+const LIST_LIFETIME: Duration = Duration::from_secs(2);
+const LIST_LIFETIME_PER_JOB: Duration = Duration::from_micros(500);
+
+/// The latest job list, or the failure to fetch it.
+#[derive(Debug)]
+pub(crate) struct JobListCache {
+    scope: JobScope,
+    entry: Option<(Instant, Result<Arc<JobList>, Failure>)>,
+}
+
+impl JobListCache {
+    pub fn new(scope: JobScope) -> Self {
+        Self { scope, entry: None }
+    }
+
+    /// Asks the daemon unless the latest result is still current.
+    pub fn fetch(&mut self, query: &HostQuery) -> Result<Arc<JobList>, Failure> {
+        self.entry.take_if(|(expires_at, _)| *expires_at <= Instant::now());
+        let fetch = || {
+            let reply = query.settings.request(&query.daemon, |client| client.list_jobs(self.scope));
+            let list = reply.map(|(_, list, _)| Arc::new(list));
+            let job_count = list.as_ref().map_or(0, |list| u32::try_from(list.jobs.len()).unwrap_or(u32::MAX));
+            (Instant::now() + LIST_LIFETIME + LIST_LIFETIME_PER_JOB * job_count, list)
+        };
+        self.entry.get_or_insert_with(fetch).1.clone()
+    }
+}
+
+/// The GPUs that this user has reserved. Hosts that do not share names report them only on request.
+#[derive(Debug)]
+pub(crate) struct OwnGpus(JobListCache);
+
+impl OwnGpus {
+    pub fn new() -> Self {
+        Self(JobListCache::new(JobScope::OwnGpus))
+    }
+
+    /// Adds the user's name to those GPUs in `table`.
+    pub fn add_name(&mut self, query: &HostQuery, table: &mut HostTable) -> Result<(), Failure> {
+        let has_unnamed_reservation = |host: &HostView| {
+            let gpus = Gpus::from_host_including_unusable(host).filter(|_| host.state.is_available());
+            gpus.is_some_and(|gpus| gpus.list.iter().any(|gpu| gpu.reserved && gpu.user_names.is_empty()))
+        };
+        if !table.hosts.iter().any(has_unnamed_reservation) {
+            return Ok(());
+        }
+        let list = match self.0.fetch(query) {
+            // An older daemon cannot tell.
+            Err(failure) if failure.exit == Exit::Refused => return Ok(()),
+            list => list?,
+        };
+        let name = processes::user_name(privileges::current_uid());
+        for host in &mut table.hosts {
+            if let Some((_, slots)) = list.own_gpus.iter().find(|(name, _)| *name == host.name) {
+                Gpus::add_user_to_reserved(host, *slots, &name);
+            }
+        }
+        Ok(())
+    }
+}

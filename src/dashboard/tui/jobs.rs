@@ -1,0 +1,130 @@
+//! The jobs view: each user's totals, and below them the running and waiting jobs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ratatui::buffer::Buffer;
+use ratatui::crossterm::event::KeyCode;
+use ratatui::layout::Rect;
+use ratatui::style::{Color, Modifier, Style};
+
+use super::listing::Listing;
+use super::pager::{scroll_delta, wrap};
+use super::table::{Theme, draw_text};
+use crate::cli::render::ColourStyle;
+use crate::cli::render::jobs::{self, JobRow};
+use crate::model::HostName;
+use crate::model::job::{JobList, JobState, JobSummary};
+
+/// The totals take at most this part of the screen.
+const TOTALS_HEIGHT_DIVISOR: usize = 3;
+
+/// The job list and its text.
+#[derive(Debug, Default)]
+pub(crate) struct JobsView {
+    /// `None` before the first reply. The error is a message.
+    list: Option<Result<Arc<JobList>, String>>,
+    title: String,
+    notices: String,
+    /// These two tables start with their headings, unless they are empty.
+    totals: Vec<String>,
+    jobs: Vec<String>,
+    /// For each job, whether it waits.
+    is_waiting: Vec<bool>,
+    /// The typed filter and the number of host filters for which the text was made.
+    rendered_filters: Option<(String, usize)>,
+    first_row: usize,
+    page_height: usize,
+}
+
+impl JobsView {
+    /// Replaces the data, keeping the scroll position.
+    pub fn update(&mut self, list: Result<Arc<JobList>, String>) {
+        let is_same = matches!((&self.list, &list), (Some(Ok(old)), Ok(new)) if Arc::ptr_eq(old, new));
+        self.rendered_filters.take_if(|_| !is_same);
+        self.list = Some(list);
+    }
+
+    pub(super) fn scroll(&mut self, key: KeyCode) {
+        self.first_row = self.first_row.saturating_add_signed(scroll_delta(key, self.page_height).unwrap_or(0));
+    }
+
+    /// The whole view as text.
+    pub fn render_as_text(&mut self, listing: &Listing) -> String {
+        self.render(listing);
+        let title = self.notices.lines().fold(self.title.clone(), |text, notice| text + "\n" + notice);
+        let parts = [title, self.totals.join("\n"), self.jobs.join("\n")];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n\n") + "\n"
+    }
+
+    pub(super) fn draw(&mut self, listing: &Listing, area: Rect, theme: Theme, buffer: &mut Buffer) {
+        self.render(listing);
+        let (width, height) = (usize::from(area.width), usize::from(area.height));
+        let (plain, bold) = (Style::new(), Style::new().add_modifier(Modifier::BOLD));
+        let mut lines = vec![(self.title.as_str(), plain)];
+        lines.extend(wrap(&self.notices, width).into_iter().map(|line| (line, theme.foreground(Color::Yellow))));
+        let shown_totals = self.totals.len().min((height / TOTALS_HEIGHT_DIVISOR).max(2));
+        let more_users = format!("({} more users)", self.totals.len() - shown_totals);
+        if let (Some((heading, totals)), Some(jobs_heading)) =
+            (self.totals[..shown_totals].split_first(), self.jobs.first())
+        {
+            lines.extend([("", plain), (heading.as_str(), bold)]);
+            lines.extend(totals.iter().map(|line| (line.as_str(), plain)));
+            lines.push((if shown_totals < self.totals.len() { &more_users } else { "" }, plain));
+            lines.push((jobs_heading.as_str(), bold));
+        }
+        self.page_height = height.saturating_sub(lines.len());
+        self.first_row = self.first_row.min(self.is_waiting.len().saturating_sub(self.page_height));
+        let rows = self.jobs.iter().skip(1).zip(&self.is_waiting).skip(self.first_row).take(self.page_height);
+        let waiting = theme.foreground(Color::Cyan);
+        lines.extend(rows.map(|(line, is_waiting)| (line.as_str(), if *is_waiting { waiting } else { plain })));
+        for (y, (text, style)) in (area.y..area.bottom()).zip(lines) {
+            draw_text(buffer, area.x, y, text, width, style);
+        }
+    }
+
+    /// Makes the text if the data or the filters have changed. Host filters select among the running jobs only.
+    fn render(&mut self, listing: &Listing) {
+        let filters = Some((listing.search.trim().to_lowercase(), listing.filters.len()));
+        if self.rendered_filters == filters {
+            return;
+        }
+        let list = match &self.list {
+            Some(Ok(list)) => Arc::clone(list),
+            _ => Arc::default(),
+        };
+        let is_selected = |host: &&_| listing.filters.iter().all(|filter| filter.evaluate(host) == Some(true));
+        let hosts: BTreeSet<&HostName> =
+            listing.table.hosts.iter().filter(is_selected).map(|host| &host.name).collect();
+        let is_on_selected_host = |job: &JobSummary| {
+            listing.filters.is_empty() || job.hosts.is_empty() || job.hosts.iter().any(|host| hosts.contains(host))
+        };
+        let text = filters.as_ref().map_or("", |(text, _)| text);
+        let matching = list.jobs.iter().filter(|job| is_on_selected_host(job) && matches_text(job, text));
+        let rows: Vec<JobRow<'_>> = matching.map(JobRow::from).collect();
+
+        let lines = |table: String| table.lines().map(str::to_owned).collect();
+        self.totals = lines(jobs::format_totals(&jobs::totals_by_user(&rows), ColourStyle::Plain));
+        self.jobs = lines(jobs::format_table(&rows, true, ColourStyle::Plain));
+        self.is_waiting = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
+        self.notices = jobs::notices(&list).iter().map(|notice| format!("Note: {notice}\n")).collect();
+        let waiting = self.is_waiting.iter().filter(|is_waiting| **is_waiting).count();
+        let counts = format!("{} running, {waiting} waiting", rows.len() - waiting);
+        self.title = match &self.list {
+            None => "Asking the hosts for their jobs...".to_owned(),
+            Some(Err(message)) => format!("Cannot list jobs: {message}"),
+            Some(Ok(_)) if rows.len() < list.jobs.len() => {
+                format!("{} of {} jobs: {counts}", rows.len(), list.jobs.len())
+            }
+            Some(Ok(_)) => format!("{} job{}: {counts}", rows.len(), if rows.len() == 1 { "" } else { "s" }),
+        };
+        self.rendered_filters = filters;
+    }
+}
+
+/// Whether lower-case `text` is the state of `job`, or part of its id, name, user or of one of its hosts.
+fn matches_text(job: &JobSummary, text: &str) -> bool {
+    let names = job.label.iter().chain(&job.user).map(String::as_str).chain(job.hosts.iter().map(HostName::as_str));
+    let id = job.id.to_string();
+    job.state.name() == text || names.chain([id.as_str()]).any(|name| name.to_lowercase().contains(text))
+}

@@ -1,0 +1,137 @@
+// The running and waiting jobs, and each user's totals.
+
+import { h } from "./dom.js";
+import { UNKNOWN, bytes, count, duration, plural } from "./format.js";
+import { route } from "./route.js";
+import { table } from "./table.js";
+import { badge, card, hostLink, placeholder } from "./widgets.js";
+
+/** @import { Job, Jobs, UserTotals } from "./api.js" */
+/** @import { Column } from "./table.js" */
+
+const HIDDEN_USER = "(hidden)";
+
+/** @param {{user: string | null}} row */
+const userName = ({ user }) => user ?? HIDDEN_USER;
+
+/** @param {Job} job */
+function resources({ gpus, cpus, memory_bytes }) {
+  const parts = [gpus && plural(gpus, "GPU"), cpus && plural(cpus, "CPU"), memory_bytes && bytes(memory_bytes)];
+  return parts.filter(Boolean).join(", ") || UNKNOWN;
+}
+
+/** @param {Job} job */
+function hosts(job) {
+  if (job.hosts.length === 0) return job.host_count > 1 ? `(${job.host_count} hosts)` : UNKNOWN;
+  return h("span", {}, job.hosts.flatMap((name) => [", ", hostLink(name)]).slice(1));
+}
+
+/**
+ * The first column is the order in which the jobs were listed, with the waiting ones numbered.
+ * @param {Job[]} jobs
+ * @returns {Column<Job>[]}
+ */
+function jobColumns(jobs) {
+  const positions = new Map(jobs.filter((job) => job.state === "waiting").map((job, index) => [job, index + 1]));
+  return [
+    {
+      id: "position",
+      title: "Queue",
+      value: (job) => positions.get(job) ?? 0,
+      cell: (job) => positions.get(job) ?? UNKNOWN,
+    },
+    { id: "id", title: "Job", value: (job) => job.id, cell: (job) => h("code", {}, job.id) },
+    { id: "job-name", title: "Name", shownIf: (job) => job.name, value: (job) => job.name, cell: (job) => job.name },
+    { id: "user", title: "User", value: (job) => job.user, cell: userName },
+    { id: "state", title: "State", value: (job) => job.state, cell: (job) => badge(job.state) },
+    { id: "hosts", title: "Hosts", value: (job) => job.hosts[0] ?? null, cell: hosts },
+    { id: "resources", title: "Resources per host", largestFirst: true, value: (job) => job.gpus, cell: resources },
+    {
+      id: "age",
+      title: "Age",
+      largestFirst: true,
+      value: (job) => job.age_seconds,
+      cell: (job) => duration(job.age_seconds),
+    },
+    {
+      id: "limit",
+      title: "Time limit",
+      shownIf: (job) => job.time_limit_seconds,
+      value: (job) => job.time_limit_seconds,
+      cell: (job) => job.time_limit_seconds !== null && duration(job.time_limit_seconds),
+    },
+    {
+      id: "idle",
+      title: "GPUs idle",
+      largestFirst: true,
+      shownIf: (job) => job.gpu_idle_seconds,
+      value: (job) => job.gpu_idle_seconds,
+      cell: (job) => (job.gpu_idle_seconds ? duration(job.gpu_idle_seconds) : ""),
+    },
+    { id: "note", title: "Reason", shownIf: (job) => job.reason, cell: (job) => job.reason },
+  ];
+}
+
+/**
+ * @param {Exclude<keyof UserTotals, "user">} id
+ * @param {string} title
+ * @param {(value: number) => string} format
+ * @returns {Column<UserTotals>}
+ */
+function totalsColumn(id, title, format = count) {
+  return { id: `total-${id}`, title, largestFirst: true, value: (user) => user[id], cell: (user) => format(user[id]) };
+}
+
+/** @type {Column<UserTotals>[]} */
+const TOTALS_COLUMNS = [
+  { id: "total-user", title: "User", value: (user) => user.user, cell: userName },
+  totalsColumn("running", "Running"),
+  totalsColumn("gpus", "GPUs"),
+  { ...totalsColumn("cpus", "CPUs"), shownIf: (user) => user.cpus },
+  { ...totalsColumn("memory_bytes", "Memory", bytes), shownIf: (user) => user.memory_bytes },
+  totalsColumn("waiting", "Waiting"),
+  totalsColumn("gpus_waiting", "GPUs requested"),
+];
+
+/**
+ * The jobs that match the filter: a state, or part of an id, name, user or host.
+ * @param {Job[]} jobs
+ */
+export function matchingJobs(jobs) {
+  const text = route.q.trim().toLowerCase();
+  /** @param {string | null} name */
+  const matches = (name) => name?.toLowerCase().includes(text);
+  return jobs.filter((job) => job.state === text || [job.id, job.name, job.user, ...job.hosts].some(matches));
+}
+
+/** @param {Jobs} data */
+export function jobCards({ users }) {
+  /** @param {Exclude<keyof UserTotals, "user">} key */
+  const total = (key) => count(users.reduce((sum, user) => sum + user[key], 0));
+  return h(
+    "div",
+    { class: "cards" },
+    card("Running", total("running"), "jobs"),
+    card("GPUs reserved", total("gpus"), "by running jobs"),
+    card("Waiting", total("waiting"), "jobs"),
+    card("GPUs requested", total("gpus_waiting"), "by waiting jobs"),
+  );
+}
+
+/** @param {Jobs} data */
+export function userTotals({ users, notices }) {
+  return [
+    ...notices.map((text) => h("p", { class: "notice neutral" }, `Note: ${text}.`)),
+    users.length > 0 && table("Totals by user", TOTALS_COLUMNS, [{ name: "", summary: "", rows: users }], userName),
+  ];
+}
+
+/**
+ * @param {Job[]} all
+ * @param {Job[]} rows Those that match the filter.
+ */
+export function jobTable(all, rows) {
+  if (rows.length === 0)
+    return placeholder(all.length ? "No job matches the filter." : "No job is running or waiting.");
+  return table("Jobs", jobColumns(all), [{ name: "", summary: "", rows }], (job) => job.id);
+}

@@ -1,0 +1,91 @@
+//! The job list, as a stranger may see it. It is fetched on its own thread, because other hosts may be slow to answer.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use crossbeam::channel::{self, Receiver, Sender};
+use serde::Serialize;
+
+use crate::cli::host_query::HostQuery;
+use crate::cli::job_list::JobListCache;
+use crate::cli::render::jobs::{self, JobJson, JobRow, UserTotals};
+use crate::model::job::JobList;
+use crate::model::job_list::JobScope;
+
+/// How long a request for jobs may delay the server's other requests. It is enough to find that a host is silent.
+const WAIT_MAX: Duration = Duration::from_millis(1_500);
+
+const SLOW_MESSAGE: &str = "the hosts are still sending their jobs; try again";
+
+type FetchResult = Result<Arc<JobList>, String>;
+
+/// The connection to the thread, which has at most one fetch to do.
+pub(crate) struct JobSource {
+    requests: Sender<()>,
+    results: Receiver<FetchResult>,
+    is_fetching: bool,
+}
+
+impl JobSource {
+    /// Starts the thread. Without `show_users`, it removes the names of users and jobs.
+    pub fn start(query: HostQuery, show_users: bool) -> std::io::Result<Self> {
+        let ((requests, request_receiver), (result_sender, results)) = (channel::bounded(1), channel::bounded(1));
+        let mut cache = JobListCache::new(JobScope::Public);
+        thread::Builder::new().name("jobs".to_owned()).spawn(move || {
+            for () in request_receiver {
+                let list = cache.fetch(&query).map_err(|failure| failure.message);
+                let _ = result_sender.send(if show_users { list } else { list.map(without_names) });
+            }
+        })?;
+        Ok(Self { requests, results, is_fetching: false })
+    }
+
+    /// The body of `/api/v1/jobs`.
+    pub(super) fn api_json(&mut self) -> Result<String, String> {
+        let list = self.fetch()?;
+        Ok(jobs::format_json(&rows(&list), &list))
+    }
+
+    /// The data of the dashboard's jobs view.
+    pub(super) fn dashboard_json(&mut self, show_users: bool) -> Result<String, String> {
+        #[derive(Serialize)]
+        struct Jobs<'a> {
+            jobs: Vec<JobJson<'a>>,
+            users: Vec<UserTotals<'a>>,
+            notices: Vec<String>,
+        }
+        let list = self.fetch()?;
+        let (rows, mut notices) = (rows(&list), jobs::notices(&list));
+        if list.hides_names && !show_users {
+            notices[0] = "this server hides the names of users and jobs (see peermon serve --people)".to_owned();
+        }
+        let data = Jobs { jobs: rows.iter().map(JobJson::from).collect(), users: jobs::totals_by_user(&rows), notices };
+        Ok(serde_json::to_string(&data).expect("plain data serialises"))
+    }
+
+    /// A fetch that takes too long goes on. A later request gets its result from the cache.
+    fn fetch(&mut self) -> FetchResult {
+        if self.is_fetching && self.results.try_recv().is_err() {
+            return Err(SLOW_MESSAGE.to_owned());
+        }
+        // The thread ends only with the process.
+        let _ = self.requests.send(());
+        let result = self.results.recv_timeout(WAIT_MAX);
+        self.is_fetching = result.is_err();
+        result.unwrap_or_else(|_| Err(SLOW_MESSAGE.to_owned()))
+    }
+}
+
+fn rows(list: &JobList) -> Vec<JobRow<'_>> {
+    list.jobs.iter().map(JobRow::from).collect()
+}
+
+fn without_names(list: Arc<JobList>) -> Arc<JobList> {
+    let mut list = Arc::unwrap_or_clone(list);
+    list.hides_names = !list.jobs.is_empty();
+    for job in &mut list.jobs {
+        (job.user, job.label) = (None, None);
+    }
+    Arc::new(list)
+}
