@@ -10,6 +10,7 @@
 mod clients;
 mod command;
 mod core;
+mod demo_users;
 mod file_limit;
 mod files;
 mod gpu_marks;
@@ -44,6 +45,7 @@ use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
 use crate::os::shell;
 
+pub use demo_users::DEMO_USERS_VAR;
 pub use files::{FilesError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
 pub(crate) use hints::{files_hint, settings_hint};
 pub use net::address::{IdentityError, address_preference};

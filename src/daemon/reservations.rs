@@ -10,6 +10,7 @@ use crossbeam::channel::{self, Receiver};
 
 use super::clients::snapshot::CoreThreadBusyError;
 use super::command::{CoreCommand, ReservationCall, ReservationOperation};
+use super::demo_users;
 use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
@@ -107,6 +108,7 @@ impl ReservationService {
     /// Answers a client.
     pub fn handle_call(&mut self, transport: &mut Transport, call: ReservationCall) {
         let (now, local_id, UserId(uid)) = (clock::now(), transport.membership.node().id(), call.client.user);
+        let uid = demo_users::uid_for(&call).unwrap_or(uid);
         let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_identified());
         let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
             ReservationOperation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),

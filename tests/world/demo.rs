@@ -191,7 +191,7 @@ fn simulated_loads_change_and_propagate() {
 fn commands_suggested_by_demo_work() {
     let demo = Demo::start(4);
     let commands = demo.commands();
-    assert_eq!(commands.len(), 5, "{commands:?}");
+    assert_eq!(commands.len(), 6, "{commands:?}");
     let run = |line: &str| {
         let Output { status, stdout, stderr } = demo.shell(line);
         assert!(status.success() && stderr.is_empty(), "{line}: {}", String::from_utf8_lossy(&stderr));
@@ -199,9 +199,12 @@ fn commands_suggested_by_demo_work() {
     };
     assert!(word_set(&run(commands[1])).is_superset(&["login", "node1", "node2", "node3"].into()));
     assert_eq!(run(commands[2]).matches("MI210").count(), 4);
+    wait_until("jobs are listed", Duration::from_secs(5), || {
+        word_set(&run(commands[3])).is_superset(&["ada", "bob"].into())
+    });
     // The server's default port may be in use.
-    assert!(run(&format!("{} --help", commands[3])).contains("--listen"));
-    assert_eq!(run(commands[4]), "");
+    assert!(run(&format!("{} --help", commands[4])).contains("--listen"));
+    assert_eq!(run(commands[5]), "");
     demo.stop();
 }
 
@@ -223,6 +226,23 @@ fn demo_has_gpu_reservation_queue_and_seat_labels() {
     assert_eq!(demo.query(&["--all", "--where", "seat == lab1-02"]), "node1\n");
     let report = run("doctor");
     assert!(report.contains("loopback address of the demo") && !report.contains("kill "), "{report}");
+    demo.stop();
+}
+
+#[test]
+fn demo_has_jobs_of_several_users() {
+    let demo = Demo::start(12);
+    let lines = |arguments: &str| -> Vec<String> {
+        let stdout = String::from_utf8(demo.shell(&format!("'{}' {arguments}", binary().display())).stdout).unwrap();
+        stdout.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+    };
+    let has = |arguments: &str, text: &str| lines(arguments).iter().any(|line| line.contains(text));
+    wait_until("all jobs are listed", Duration::from_secs(10), || {
+        has("top --view jobs", "18 jobs: 10 running, 8 waiting")
+    });
+    assert!(has("top --view jobs", "resnet-ddp carol running node[5,11] 2 GPUs"));
+    wait_until("a GPU is set aside", Duration::from_secs(10), || has("gpus node8", "set aside"));
+    wait_until("CPUs are reserved", Duration::from_secs(5), || has("show node4", "CPUs 8 reserved"));
     demo.stop();
 }
 

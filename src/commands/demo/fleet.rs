@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::gpu_job;
+use super::jobs;
 use super::simulated_host::DemoMachine;
 use crate::cli::demo::{DIRECTORY_PREFIX, MARKER_FILE};
 use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, HostTable};
@@ -150,6 +150,7 @@ impl DemoFleet {
             .env("XDG_RUNTIME_DIR", &self.dir.path)
             .env("XDG_STATE_HOME", self.dir.path.join("state"))
             .env(crate::daemon::EXIT_ON_STDIN_EOF_VAR, "1")
+            .env(crate::daemon::DEMO_USERS_VAR, jobs::USERS.join(","))
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(File::create(&log).map_err(to_error)?)
@@ -178,8 +179,7 @@ impl DemoFleet {
 
     /// The host table, or `None` if no daemon is running.
     pub fn fetch_host_table(&self) -> Option<Result<HostTable, ClientError>> {
-        let endpoint = DaemonSelector::At(DaemonLocation::Socket(self.first_running_daemon()?.socket.clone()));
-        Some(Client::connect(&endpoint, &Environment::default()).and_then(|mut client| client.hosts()))
+        Some(self.first_running_daemon()?.connect().and_then(|mut client| client.hosts()))
     }
 
     /// Advances the simulation and detects daemons that have exited.
@@ -195,11 +195,16 @@ impl DemoFleet {
         Ok(())
     }
 
-    /// Keeps the simulated reservation and queue alive.
-    pub fn renew_gpu_jobs(&self) {
-        for member in self.members.iter().filter(|member| member.is_alive && member.machine.has_reserved_gpu()) {
-            // The user may have killed the daemon, and one that is still starting gets the next renewal.
-            let _ = gpu_job::renew_gpu_reservation(&member.socket);
+    /// Keeps the simulated jobs running and waiting.
+    pub fn renew_jobs(&self) {
+        // The user may have killed a daemon, and one that is still starting gets the next renewal.
+        let mut host_ids = Vec::new();
+        for (index, member) in self.members.iter().enumerate() {
+            let hold = |mut client: Client| jobs::hold_running_jobs(&mut client, index, self.members.len());
+            host_ids.push(member.connect().and_then(hold).ok());
+        }
+        if let Some(member) = self.first_running_daemon() {
+            let _ = member.connect().and_then(|mut client| jobs::queue_waiting_jobs(&mut client, &host_ids));
         }
     }
 
@@ -236,6 +241,10 @@ impl DemoDaemon {
     /// The process id of its daemon.
     pub fn pid(&self) -> u32 {
         self.daemon.id()
+    }
+
+    fn connect(&self) -> Result<Client, ClientError> {
+        Client::connect(&DaemonSelector::At(DaemonLocation::Socket(self.socket.clone())), &Environment::default())
     }
 
     /// Checks whether the process is still running.

@@ -1,8 +1,8 @@
-//! `peermon demo`: runs real daemons with simulated hardware and loads on this machine.
+//! `peermon demo`: runs real daemons with simulated hardware, loads and jobs on this machine.
 
 pub mod args;
 mod fleet;
-mod gpu_job;
+mod jobs;
 mod simulated_host;
 
 use std::borrow::Cow;
@@ -61,7 +61,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let mut view = DemoView { screen: WatchScreen::new(console), refreshes: 0 };
     loop {
-        fleet.renew_gpu_jobs();
+        fleet.renew_jobs();
         view.refresh(&fleet, console)?;
         if shutdown.arrives_within(REFRESH_INTERVAL) {
             if console.is_terminal() {
@@ -149,7 +149,7 @@ impl DemoView {
             0,
         );
         if console.is_terminal() {
-            let text = format!("{}\n\n{}", title(fleet), render_table(&hosts, console.colour_style()));
+            let text = format!("{}\n{}", title(fleet), render_table(&hosts, console.colour_style()));
             self.screen.draw(&text, &suggested_commands(fleet, &ranking), console)?;
         } else if self.refreshes == 0 {
             let notes = suggested_commands(fleet, &ranking).join("\n");
@@ -195,7 +195,7 @@ fn suggested_commands(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
     if let Some(queried) = fleet.first_running_daemon() {
         lines.push(format!("    export PEERMON_SOCKET={}", crate::os::shell::quote_path(&queried.socket)));
     }
-    lines.extend(["top", "gpus", "serve"].map(|command| format!("    {peermon} {command}")));
+    lines.extend(["top", "gpus", "jobs --all", "serve"].map(|command| format!("    {peermon} {command}")));
     let mut last_line = "Ctrl-C stops the demo.".to_owned();
     if let Some(victim) = fleet.second_running_daemon() {
         lines.push(format!("    kill -9 {}", victim.pid()));

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use super::jobs;
 use crate::model::SeededRng;
 
 /// A machine's hardware and location.
@@ -33,9 +34,6 @@ const GPU_MEMORY_BYTES: u64 = 64 << 30;
 /// The number of the host that starts drained.
 const DRAINED_HOST_INDEX: usize = 6;
 const DRAIN_REASON: &str = "new fan on Monday";
-
-/// The number of the host whose first GPU runs a job with a reservation.
-const RESERVED_HOST_INDEX: usize = 2;
 
 /// The simulated process that uses the busy GPUs. Its owner is the owner of its directory.
 const GPU_PROCESS_PID: u32 = 4242;
@@ -89,11 +87,6 @@ impl DemoMachine {
         let is_in_room = |index: &usize| HARDWARE_MODELS[index % HARDWARE_MODELS.len()].room == self.room();
         let number = (0..=self.index).filter(is_in_room).count();
         self.model.is_workstation.then(|| format!("{}-{number:02}", self.room()))
-    }
-
-    /// Whether a job with a reservation keeps its first GPU busy.
-    pub fn has_reserved_gpu(&self) -> bool {
-        self.index == RESERVED_HOST_INDEX
     }
 
     /// Advances the simulation.
@@ -171,13 +164,19 @@ impl DemoMachine {
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
-        // The fraction of busy GPUs equals the fraction of busy cores.
-        let busy_gpus = (gpus * runnable_processes).div_ceil(cores).max(self.has_reserved_gpu().into());
+        // Of the GPUs that the simulated jobs leave alone, the busy fraction is about that of the cores.
+        let busy_gpus = (gpus * runnable_processes).div_ceil(cores);
         for gpu in 0..gpus {
-            let (percent, bytes, celsius) =
-                if gpu < busy_gpus { (93, GPU_MEMORY_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
+            let is_used_by_job = jobs::is_gpu_busy(self.index, gpu);
+            let is_busy = is_used_by_job.unwrap_or(gpu < busy_gpus);
+            let (percent, bytes, celsius) = if is_busy { (93, GPU_MEMORY_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
+            // The process belongs to the real user, who must not appear on the GPUs of simulated ones.
+            let process_bytes = if is_used_by_job.is_some() { 0 } else { bytes };
             files.push((gpu_file(gpu, "hwmon/hwmon0/temp1_input"), format!("{}\n", (celsius + gpu % 3) * 1_000)));
-            files.push((format!("{AMD_GPU_DRIVER_DIR}/proc/{GPU_PROCESS_PID}/vram_{}", gpu + 1), format!("{bytes}\n")));
+            files.push((
+                format!("{AMD_GPU_DRIVER_DIR}/proc/{GPU_PROCESS_PID}/vram_{}", gpu + 1),
+                format!("{process_bytes}\n"),
+            ));
             files.push((gpu_file(gpu, "gpu_busy_percent"), format!("{percent}\n")));
             files.push((gpu_file(gpu, "mem_info_vram_used"), format!("{bytes}\n")));
         }

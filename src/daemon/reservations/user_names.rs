@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
+use crate::daemon::demo_users;
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::process::processes;
@@ -21,6 +22,9 @@ pub(in crate::daemon) struct UserNames(BTreeMap<u32, (Timestamp, Arc<OnceLock<St
 impl UserNames {
     /// Returns the name if it is known. Otherwise another thread looks it up for a later call.
     pub fn get(&mut self, uid: u32) -> Option<String> {
+        if let Some(name) = demo_users::name(uid) {
+            return Some(name);
+        }
         if self.0.len() >= CACHED_USER_NAMES_MAX && !self.0.contains_key(&uid) {
             // Start afresh: with one eviction at a time, two active users could keep displacing each other.
             self.0.clear();

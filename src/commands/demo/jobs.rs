@@ -1,0 +1,152 @@
+//! The simulated jobs of several users. They hold real reservations and wait in the real queues.
+
+use std::ops::Range;
+
+use crate::client::{Client, ClientError};
+use crate::model::job::{ClaimIntent, HeldJob, JobId, JobRequest, Resources, WaitReason};
+use crate::model::reservation::{HoldReservationRequest, RequestId, WaitStatus};
+use crate::model::{Claim, NodeId, SeededRng};
+use crate::os::clock;
+
+/// The demo's daemons choose among these by a job's id.
+pub(super) const USERS: [&str; 4] = ["ada", "bob", "carol", "dan"];
+const ADA: u64 = 0;
+const BOB: u64 = 1;
+const CAROL: u64 = 2;
+const DAN: u64 = 3;
+
+const MINUTE: u32 = 60;
+const HOUR: u32 = 60 * MINUTE;
+
+/// What a job is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    Computing,
+    /// It runs, but does not use its GPUs.
+    Idle,
+    /// It waits for exactly the GPUs of its place, which leaves the others available.
+    Waiting,
+}
+
+#[derive(Clone, Debug)]
+struct DemoJob {
+    user: u64,
+    label: String,
+    activity: Activity,
+    /// The number of each of its hosts, and the GPUs there.
+    places: Vec<(usize, Range<u32>)>,
+    cpus: u16,
+    memory_gib: u32,
+    /// How old it is when the demo starts.
+    age_seconds: u32,
+    time_limit_seconds: Option<u32>,
+}
+
+/// A demo has those jobs whose hosts all exist.
+fn all_jobs() -> Vec<DemoJob> {
+    use Activity::{Computing, Idle, Waiting};
+    let job = |user, label: &str, activity, places: &[(usize, Range<u32>)], age_seconds| DemoJob {
+        user,
+        label: label.to_owned(),
+        activity,
+        places: places.to_vec(),
+        cpus: 0,
+        memory_gib: 0,
+        age_seconds,
+        time_limit_seconds: None,
+    };
+    let mut jobs = vec![
+        DemoJob { time_limit_seconds: Some(8 * HOUR), ..job(ADA, "bert", Computing, &[(2, 0..1)], 47 * MINUTE) },
+        job(BOB, "evaluate", Waiting, &[(2, 0..1)], 4 * MINUTE),
+        job(CAROL, "plots", Computing, &[(1, 0..0)], 2 * MINUTE),
+        DemoJob { cpus: 8, memory_gib: 16, ..job(BOB, "assembly", Computing, &[(4, 0..0)], 5 * HOUR + 20 * MINUTE) },
+        job(CAROL, "resnet-ddp", Computing, &[(5, 4..6), (11, 0..2)], 9 * HOUR + 5 * MINUTE),
+        job(BOB, "diffusion", Computing, &[(8, 0..2)], 26 * HOUR),
+        job(DAN, "notebook", Idle, &[(8, 2..3)], 3 * HOUR + 12 * MINUTE),
+        job(CAROL, "llm-finetune", Waiting, &[(8, 0..4)], 35 * MINUTE),
+    ];
+    for number in 0..10 {
+        let (activity, gpu) = (if number < 4 { Computing } else { Waiting }, number % 4);
+        let age_seconds = if number < 4 { (95 - 20 * number) * MINUTE } else { 2 * HOUR - number };
+        jobs.push(job(ADA, &format!("sweep-{number}"), activity, &[(5, gpu..gpu + 1)], age_seconds));
+    }
+    jobs
+}
+
+/// Whether the jobs keep this GPU of host number `host` busy or idle. `None` if no job concerns it.
+pub(super) fn is_gpu_busy(host: usize, gpu: u32) -> Option<bool> {
+    let concerns_gpu = |job: &DemoJob| job.places.iter().any(|(number, gpus)| *number == host && gpus.contains(&gpu));
+    all_jobs().into_iter().filter(concerns_gpu).map(|job| job.activity == Activity::Computing).max()
+}
+
+/// Renews the jobs of host number `host` at its daemon, and returns the host's id.
+pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: usize) -> Result<NodeId, ClientError> {
+    let host_id = client.hosts()?.own;
+    for (job, number) in all_jobs().into_iter().zip(1..) {
+        let Some((_, gpus)) = job.places.iter().find(|(place, _)| *place == host) else { continue };
+        if job.activity == Activity::Waiting || job.places.iter().any(|(place, _)| *place >= host_count) {
+            continue;
+        }
+        let JobRequest { id, label, resources, hosts, time_limit_seconds, age_seconds, .. } = job.request(number);
+        let hold = HoldReservationRequest {
+            host: host_id,
+            request: request_number(number),
+            acceptable_gpus: slot_mask(gpus),
+            count: resources.gpus,
+            running_on: if gpus.is_empty() { Claim::JOB_SLOT } else { slot_mask(gpus) },
+            age_seconds,
+        };
+        client.hold_job(
+            hold,
+            HeldJob { id, label, resources, hosts, time_limit_seconds, leader_pid: std::process::id() },
+        )?;
+    }
+    Ok(host_id)
+}
+
+/// Renews the waiting jobs and their claims. `host_ids` has the id of each host that is up, by its number.
+pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), ClientError> {
+    for (job, number) in all_jobs().into_iter().zip(1..).filter(|(job, _)| job.activity == Activity::Waiting) {
+        let ((host, gpus), request) = (&job.places[0], job.request(number));
+        let Some(host_id) = host_ids.get(*host) else { continue };
+        let status = WaitStatus {
+            submitted_unix_micros: clock::wall_seconds().saturating_sub(job.age_seconds.into()) * 1_000_000,
+            reason: Some(if host_id.is_some() { WaitReason::Gpus } else { WaitReason::Unreachable }),
+            is_stuck: false,
+        };
+        if client.report_waiting(request.clone(), status)?.has_turn
+            && let Some(host_id) = host_id
+        {
+            let count = request.resources.gpus;
+            let claim = Claim { request: request_number(number), fitting: slot_mask(gpus), count, waits: true };
+            client.claim_for_job(*host_id, claim, request, ClaimIntent { set_aside: count > 1, is_probe: false })?;
+        }
+    }
+    Ok(())
+}
+
+impl DemoJob {
+    fn request(&self, number: u32) -> JobRequest {
+        let (host, gpus) = &self.places[0];
+        let user_count = USERS.len() as u64;
+        let random = JobId::from_random(SeededRng::new(number.into()).next_u64()).as_u64();
+        JobRequest {
+            id: JobId::from_random(random - random % user_count + self.user),
+            label: self.label.clone(),
+            resources: Resources { gpus: gpus.len() as u8, cpus: self.cpus, memory_mib: self.memory_gib << 10 },
+            min_free_memory_mib: 0,
+            hosts: self.places.len() as u16,
+            time_limit_seconds: self.time_limit_seconds,
+            age_seconds: self.age_seconds,
+            shape: *host as u64,
+        }
+    }
+}
+
+fn request_number(waiter: u32) -> u64 {
+    RequestId { expects_holder: true, waiter, attempt: 0 }.encode()
+}
+
+fn slot_mask(gpus: &Range<u32>) -> u32 {
+    (1 << gpus.end) - (1 << gpus.start)
+}
