@@ -6,6 +6,7 @@ use crate::commands::daemon::args::DaemonArgs;
 use crate::commands::demo::args::DemoArgs;
 use crate::commands::keygen::args::KeygenArgs;
 
+use super::cancel::args::CancelArgs;
 use super::completions::args::CompletionsArgs;
 use super::connect::args::ConnectArgs;
 use super::dns_update::args::DnsUpdateArgs;
@@ -16,6 +17,8 @@ use super::history::args::{EventsArgs, HistoryArgs};
 use super::hold::args::HoldArgs;
 use super::inventory::args::InventoryArgs;
 use super::invite::args::{InviteArgs, JoinArgs};
+use super::jobs::args::JobsArgs;
+use super::logs::args::LogsArgs;
 use super::mpigen::args::MpigenArgs;
 use super::net::args::NetArgs;
 use super::query::args::QueryArgs;
@@ -31,6 +34,7 @@ use super::ssh_config::args::SshConfigArgs;
 use super::status::args::StatusArgs;
 use super::top::args::TopArgs;
 use super::upgrade_check::args::UpgradeCheckArgs;
+use super::wait::args::WaitArgs;
 use super::workers::args::WorkersArgs;
 
 /// Find and use idle hosts in a Linux lab, with no central server
@@ -74,6 +78,14 @@ pub enum Command {
     Ssh(Box<SshArgs>),
     /// Run a command on the best host or the next free GPU
     Run(Box<RunArgs>),
+    /// List your jobs, or everyone's
+    Jobs(JobsArgs),
+    /// Print the output of a detached job
+    Logs(LogsArgs),
+    /// End your waiting or running jobs
+    Cancel(CancelArgs),
+    /// Wait for detached jobs and return their exit status
+    Wait(WaitArgs),
     /// Keep a command running on N idle hosts
     Workers(Box<WorkersArgs>),
     /// Start a job and hold its reservation (internal)

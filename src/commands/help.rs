@@ -5,7 +5,7 @@ use clap::Command;
 /// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION_HEADING`].
 const COMMAND_GROUPS: [(&str, &[&str]); 3] = [
     ("Everyday use", &["top", "query", "gpus", "show", "status", "history", "events", "demo"]),
-    ("Running work", &["ssh", "run", "workers", "mpigen", "ssh-config", "connect"]),
+    ("Running work", &["ssh", "run", "jobs", "logs", "cancel", "wait", "workers", "mpigen", "ssh-config", "connect"]),
     ("Integrations", &["serve", "dns-update", "inventory", "completions"]),
 ];
 

@@ -157,13 +157,13 @@ impl Invocation {
         self.program != Program::Peermon || matches!(subcommand, Some("ssh" | "mpigen"))
     }
 
-    /// Whether a valid command line would have started ssh.
+    /// Whether a valid command line would have started ssh, or exited with the status of a job.
     #[must_use]
     pub fn would_exec_ssh(&self) -> bool {
         let subcommand = self.arguments.first().and_then(|first| first.to_str());
         let is_ssh = match self.program {
             Program::SmarterSsh => true,
-            Program::Peermon if matches!(subcommand, Some("run" | "workers")) => return true,
+            Program::Peermon if matches!(subcommand, Some("run" | "workers" | "wait")) => return true,
             Program::Peermon => subcommand == Some("ssh"),
             Program::AutoMpigen => false,
         };

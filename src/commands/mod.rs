@@ -9,6 +9,7 @@
 )]
 
 pub mod args;
+mod cancel;
 mod completions;
 mod connect;
 pub(crate) mod daemon;
@@ -23,8 +24,10 @@ mod hold;
 mod inventory;
 mod invite;
 pub mod invocation;
+mod jobs;
 mod join;
 mod keygen;
+mod logs;
 mod mpigen;
 mod net;
 mod query;
@@ -40,6 +43,7 @@ pub(crate) mod ssh_config;
 mod status;
 pub(crate) mod top;
 mod upgrade_check;
+mod wait;
 mod workers;
 
 use std::env;
@@ -94,6 +98,10 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Gpus(args) => gpus::run(&args, console),
         Command::Show(args) => show::run(&args, console),
         Command::Run(args) => run::run(&args, console),
+        Command::Jobs(args) => jobs::run(&args, console),
+        Command::Logs(args) => logs::run(&args, console),
+        Command::Cancel(args) => cancel::run(&args, console),
+        Command::Wait(args) => wait::run(&args, console),
         Command::Workers(args) => workers::run(&args, console),
         Command::Hold(args) => hold::run(&args.step, console),
         Command::Ssh(args) => ssh::run(&args, console),

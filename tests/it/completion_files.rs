@@ -23,6 +23,8 @@ enum ValueKind {
     Interfaces,
     /// What `peermon query --words KIND` prints.
     Words(&'static str),
+    /// What `peermon jobs --words KIND` prints.
+    Jobs(&'static str),
     /// `[USER]@POOL`
     LoginTarget,
     /// A program and its arguments.
@@ -35,6 +37,9 @@ enum ValueKind {
 
 /// The kinds of `peermon query --words`.
 const WORD_KINDS: [&str; 4] = ["where", "pool", "label", "gpu"];
+
+/// The kinds of `peermon jobs --words`.
+const JOB_KINDS: [&str; 2] = ["detached", "unfinished"];
 
 /// The values of `--log`.
 const LOG_LEVELS: [&str; 4] = ["error", "warn", "info", "debug"];
@@ -50,6 +55,8 @@ fn value_kind(arg: &Arg) -> ValueKind {
         "exclude" => ValueKind::Hosts,
         "interface" => ValueKind::Interfaces,
         "filter" | "filters" | "check" | "check_limit" | "sort" => ValueKind::Words("where"),
+        "detached_job" => ValueKind::Jobs("detached"),
+        "unfinished_job" => ValueKind::Jobs("unfinished"),
         "pool" => ValueKind::Words("pool"),
         "group" if has_value_name("LABEL") => ValueKind::Words("label"),
         "gpu" => ValueKind::Words("gpu"),
@@ -105,6 +112,7 @@ fn bash_script(name: &str, command: &Command) -> String {
             ValueKind::SshHosts => "values=$(@F@_ssh_hosts) at=@".to_owned(),
             ValueKind::Interfaces => "values=$(ls /sys/class/net)".to_owned(),
             ValueKind::Words(kind) => format!("values=$(@F@_run query --words {kind} \"${{daemon[@]}}\")"),
+            ValueKind::Jobs(kind) => format!("values=$(@F@_run jobs --words {kind} \"${{daemon[@]}}\")"),
             ValueKind::LoginTarget => "[[ $word != *@* ]] || values=$(@F@_run query --words pool) at=@".to_owned(),
             ValueKind::Command => "programs=yes".to_owned(),
             ValueKind::Files => "files=yes".to_owned(),
@@ -209,7 +217,7 @@ fn with_placeholders(command: Command) -> Command {
             ValueKind::Hosts => with(arg, HOSTS_PLACEHOLDER),
             ValueKind::SshHosts => arg.value_parser([SSH_HOSTS_PLACEHOLDER]),
             ValueKind::Interfaces => arg.value_parser([INTERFACES_PLACEHOLDER]),
-            ValueKind::Words(kind) => with(arg, &words_placeholder(kind)),
+            ValueKind::Words(kind) | ValueKind::Jobs(kind) => with(arg, &words_placeholder(kind)),
             ValueKind::LoginTarget => with(arg, TARGET_PLACEHOLDER),
             ValueKind::Command => arg.value_hint(ValueHint::CommandWithArguments),
             ValueKind::Files => arg.value_hint(ValueHint::AnyPath),
@@ -263,6 +271,9 @@ fn zsh_script(name: &str, command: &Command) -> String {
             .replace(&format!("({placeholder})"), &format!("_peermon_words {kind}"))
             .replace(&format!("({})", list_placeholder(&placeholder)), &format!("_sequence _peermon_words - {kind}"));
     }
+    for kind in JOB_KINDS {
+        text = text.replace(&format!("({})", words_placeholder(kind)), &format!("_peermon_jobs {kind}"));
+    }
     let text = text
         .replace(&format!("({SSH_HOSTS_PLACEHOLDER})"), "_peermon_ssh_hosts")
         .replace(&format!("({HOSTS_PLACEHOLDER})"), "_peermon_hosts")
@@ -282,7 +293,8 @@ fn fish_script(name: &str, command: &Command) -> String {
         text = text
             .replace(&format_choices(&choices), &format!("(__peermon_list printf '%s\\\\n' {})", choices.join(" ")));
     }
-    let word_sources = WORD_KINDS.map(|kind| (words_placeholder(kind), format!("__peermon_query --words {kind}")));
+    let word_sources =
+        WORD_KINDS.map(|kind| (words_placeholder(kind), format!("__peermon_output query --words {kind}")));
     let other_sources = [(HOSTS_PLACEHOLDER, "__peermon_hosts"), (INTERFACES_PLACEHOLDER, "__fish_print_interfaces")];
     for (placeholder, source) in
         word_sources.into_iter().chain(other_sources.map(|(a, b)| (a.to_owned(), b.to_owned())))
@@ -308,6 +320,7 @@ fn append_fish_positionals(name: &str, path: &[&str], command: &Command, text: &
             ValueKind::Choices(choices) => choices.join(" "),
             ValueKind::Hosts => "(__peermon_hosts)".to_owned(),
             ValueKind::SshHosts => "(__peermon_ssh_hosts)".to_owned(),
+            ValueKind::Jobs(kind) => format!("(__peermon_output jobs --words {kind})"),
             ValueKind::LoginTarget => "(__peermon_target)".to_owned(),
             ValueKind::Command => "(__peermon_command)".to_owned(),
             ValueKind::Interfaces | ValueKind::Words(_) | ValueKind::Files | ValueKind::Unknown => continue,

@@ -10,6 +10,7 @@ pub mod nvml;
 pub mod ports;
 pub mod process;
 pub mod python;
+pub mod records;
 pub mod rows;
 pub mod skip;
 pub mod troubled_lab;

@@ -9,6 +9,7 @@ use crate::dns::server::is_installed;
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host_with_load, with_all_facts};
 use crate::skip;
+use crate::support::records::Records;
 use crate::support::wait::{ensure, eventually};
 
 /// Command lines, each with the expected completions of its last word.
@@ -68,6 +69,13 @@ const CASES: &[(&str, &str)] = &[
     ("smarterSSH ada@bi", "ada@big"),
     ("peermon settings set gossip.interv", "gossip.interval"),
     ("peermon settings get gossip.interv", "gossip.interval"),
+    // Jobs. Only the one named bert is unfinished.
+    ("peermon logs kq3v", "kq3vx7ab"),
+    ("peermon logs -f ber", "bert"),
+    ("peermon wait bert mz2", "mz2hd5rt"),
+    ("peermon wait --timeout 1m swe", "sweep"),
+    ("peermon cancel kq3", "kq3vx7ab"),
+    ("peermon cancel kq3vx7ab ber", "bert"),
     // A command and its arguments.
     ("peermon run --gpu 1 -- autoMPIg", "autoMPIgen"),
     ("peermon run -- cat hostf", "hostfile"),
@@ -75,7 +83,7 @@ const CASES: &[(&str, &str)] = &[
     ("smarterSSH -- autoMPIg", "autoMPIgen"),
 ];
 
-/// A home directory with the executables, a file, a private network of two hosts, and optionally a daemon.
+/// A home directory with the executables, a file, three jobs, a private network of two hosts, and optionally a daemon.
 struct ShellFixture {
     sandbox: Sandbox,
     _daemon: Option<FakeDaemon>,
@@ -95,6 +103,11 @@ impl ShellFixture {
         fs::create_dir_all(&network).unwrap();
         let text = r#"{"hosts": ["ownhost", "bob@other"], "port": 13000, "client_port": 13002, "ssh_args": []}"#;
         fs::write(network.join("network.json"), text).unwrap();
+        let records = Records::in_home(home);
+        records.add("kq3vx7ab", "bert");
+        for (id, name) in [("kq3zzzzz", "swe$(echo${IFS}unsafe)"), ("mz2hd5rt", "sweep")] {
+            records.add(id, name).start("node3").end("done", Some(0), 60);
+        }
         let socket = daemon.as_ref().map_or("/nowhere.sock".to_owned(), |daemon| daemon.socket().display().to_string());
         Self { sandbox, _daemon: daemon, socket }
     }

@@ -41,6 +41,8 @@ pub enum HoldStep {
         /// The job's id, for the process list
         id: String,
     },
+    /// Check, cancel or read jobs, as standard input requests
+    Job,
     /// Execute a command in a new session on the terminal of standard input
     Terminal {
         /// The program

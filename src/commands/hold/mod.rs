@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
+use crate::launch::job::control;
 use crate::launch::job::detached::runner;
 use crate::launch::job::records::Store;
 use crate::launch::job::target::{detach, holder, supervisor, takeover, terminal};
@@ -31,6 +32,7 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
         HoldStep::SuperviseDetached => detach::start_supervisor()?,
         HoldStep::Runner { store } => runner::run(Store::at(store.clone()))?,
         HoldStep::Launch { .. } => super::run::launch_detached()?,
+        HoldStep::Job => control::host::serve()?,
         HoldStep::Terminal { program, arguments } => {
             let (error, program) = (terminal::exec_in_new_session(program, arguments), program.display());
             let (exit, message) = match error.kind() {

@@ -4,6 +4,7 @@
 //! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running.
 
 pub mod caller;
+pub mod control;
 pub mod detached;
 pub mod find_daemon;
 pub mod frames;

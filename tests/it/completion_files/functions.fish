@@ -1,5 +1,5 @@
-# Queries the daemon that the command line selects. Prints nothing if it does not answer.
-function __peermon_query
+# Runs peermon with the daemon that the command line selects, and hides its errors.
+function __peermon_output
     set -l daemon
     set -l words (commandline -opc)
     for i in (seq (count $words))
@@ -10,17 +10,17 @@ function __peermon_query
                 set daemon $words[$i]
         end
     end
-    timeout 1 peermon query $argv $daemon 2>/dev/null
+    timeout 1 peermon $argv $daemon 2>/dev/null
 end
 
 function __peermon_hosts
-    __peermon_query --all --output names
+    __peermon_output query --all --output names
 end
 
 # [USER]@POOL
 function __peermon_target
     set -l user (commandline -ct | string match -r '^.*@')
-    printf '%s\n' $user(__peermon_query --words pool)
+    printf '%s\n' $user(__peermon_output query --words pool)
 end
 
 # Completes the words after -- as a command line of their own.

@@ -1,19 +1,19 @@
-# Offers the output of `peermon query $1` for the daemon that the command line selects. The rest are compadd options.
-(( $+functions[_peermon_query] )) ||
-_peermon_query() {
+# Offers the output of `peermon $1` for the daemon that the command line selects. The rest are compadd options.
+(( $+functions[_peermon_output] )) ||
+_peermon_output() {
     local option
     local -a candidates daemon
     for option in -p --port --socket; do
         [[ -z ${opt_args[$option]} ]] || daemon=($option ${opt_args[$option]})
     done
-    candidates=(${(f)"$(timeout 1 peermon query ${=1} $daemon 2>/dev/null)"})
+    candidates=(${(f)"$(timeout 1 peermon ${=1} $daemon 2>/dev/null)"})
     shift
     compadd "$@" -a candidates
 }
 
 (( $+functions[_peermon_hosts] )) ||
 _peermon_hosts() {
-    _peermon_query '--all --output names' "$@"
+    _peermon_output 'query --all --output names' "$@"
 }
 
 (( $+functions[_peermon_ssh_hosts] )) ||
@@ -28,7 +28,13 @@ _peermon_ssh_hosts() {
 # _peermon_words [COMPADD OPTION]... KIND: offers the output of `peermon query --words KIND`.
 (( $+functions[_peermon_words] )) ||
 _peermon_words() {
-    _peermon_query "--words ${@[-1]}" "${@[1,-2]}"
+    _peermon_output "query --words ${@[-1]}" "${@[1,-2]}"
+}
+
+# _peermon_jobs [COMPADD OPTION]... KIND: offers the ids and names of jobs.
+(( $+functions[_peermon_jobs] )) ||
+_peermon_jobs() {
+    _peermon_output "jobs --words ${@[-1]}" "${@[1,-2]}"
 }
 
 # [USER]@POOL, or the program if it follows -- directly.

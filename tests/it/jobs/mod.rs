@@ -1,6 +1,7 @@
 //! Real jobs without root: loopback daemons with stand-in GPUs, and a stand-in for ssh that runs the command locally.
 
 mod amounts;
+mod commands;
 mod fixture;
 mod gpus;
 mod ranks;

@@ -3,6 +3,7 @@
 mod amounts;
 mod context;
 mod endings;
+mod job_commands;
 pub mod lab;
 mod outages;
 mod ranks;

@@ -47,6 +47,11 @@ pub(crate) fn supervisor_command(nice: u8, is_detached: bool) -> String {
     build_remote_launch_script(version, &wrapper, action, &format!("echo {NOT_FOUND_MARKER}"), &[])
 }
 
+/// Starts `peermon hold job`. It prints nothing if no suitable program is found.
+pub(crate) fn job_control_command() -> String {
+    build_remote_launch_script(DETACH_PROTOCOL_VERSION, "", "job", "exit 0", &[])
+}
+
 /// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
 fn build_remote_launch_script(
     version: &str,

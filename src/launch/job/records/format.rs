@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::process::HostProcess;
 use crate::model::HostName;
@@ -75,7 +75,7 @@ impl From<SshArgs> for StoredSshArgs {
 pub(crate) struct Start {
     /// Unix time, in seconds.
     pub at: u64,
-    #[serde(with = "host_names")]
+    #[serde(deserialize_with = "at_least_one_host")]
     pub hosts: Vec<HostName>,
     /// The process that writes the log and the [`End`]: the supervisor or, for several hosts, the coordinator on the
     /// submitting host.
@@ -183,22 +183,7 @@ mod os_text {
     }
 }
 
-/// At least one host name.
-mod host_names {
-    use serde::de::Error;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use super::HostName;
-
-    pub fn serialize<S: Serializer>(names: &[HostName], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(names.iter().map(HostName::as_str))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<HostName>, D::Error> {
-        let names = Vec::<String>::deserialize(deserializer)?;
-        if names.is_empty() {
-            return Err(D::Error::invalid_length(0, &"at least one host"));
-        }
-        names.iter().map(|name| name.parse().map_err(D::Error::custom)).collect()
-    }
+fn at_least_one_host<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<HostName>, D::Error> {
+    let hosts = Vec::deserialize(deserializer)?;
+    if hosts.is_empty() { Err(D::Error::invalid_length(0, &"at least one host")) } else { Ok(hosts) }
 }

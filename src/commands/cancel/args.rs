@@ -1,0 +1,37 @@
+//! Arguments of `peermon cancel`.
+
+use std::ffi::OsString;
+
+use clap::Args;
+
+use crate::cli::args::ClientArgs;
+use crate::commands::help;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon cancel kq3vx7ab bert", "Cancel two jobs, one by id and one by name"),
+    ("peermon cancel --all", "Cancel all of your jobs, and end your GPU logins"),
+];
+
+/// `peermon cancel`
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = help::examples(EXAMPLES))]
+pub struct CancelArgs {
+    /// Cancel these jobs: ids, unique starts of ids, or names
+    #[arg(id = "unfinished_job", value_name = "ID", required_unless_present = "all")]
+    pub jobs: Vec<String>,
+    /// Cancel all of your waiting and running jobs
+    #[arg(long, conflicts_with = "unfinished_job")]
+    pub all: bool,
+    /// Log in as USER, for a foreground job that was started with -l
+    #[arg(short = 'l', value_name = "USER", hide_short_help = true)]
+    pub login: Option<OsString>,
+    /// Pass an ssh_config(5) option to ssh, for a foreground job that needed it
+    #[arg(short = 'o', value_name = "OPTION", hide_short_help = true)]
+    pub options: Vec<OsString>,
+    /// Use FILE as the ssh configuration, for a foreground job that needed it
+    #[arg(short = 'F', value_name = "FILE", hide_short_help = true)]
+    pub config: Option<OsString>,
+    /// The daemon to ask.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}

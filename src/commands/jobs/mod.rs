@@ -1,0 +1,104 @@
+//! `peermon jobs`, and the view of a user's jobs that `logs`, `cancel` and `wait` share with it.
+//!
+//! A [`session`] takes a snapshot of the daemon's list and the user's records, in which [`select`] finds the jobs that the
+//! user names. [`survey`] asks hosts about the jobs that they no longer list, and gives each job its `state`.
+
+pub mod args;
+pub(super) mod select;
+pub(super) mod session;
+mod state;
+pub(super) mod survey;
+pub(super) mod watch;
+
+use std::collections::BTreeSet;
+
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::jobs::{self, JobRow, RecordDetails};
+use crate::launch::job::records::{Progress, StoredJob};
+use crate::os::clock;
+use args::{CompletionKind, JobsArgs};
+use session::{Session, Snapshot};
+use survey::Job;
+
+/// How long a job stays in the list after its end.
+const SHOWN_AFTER_END_SECONDS: u64 = 7 * 24 * 3600;
+
+/// Lists jobs.
+pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
+    let session = Session::open(&args.client, console)?;
+    if let Some(kind) = args.words {
+        return console.print(&completion_words(&session, kind)?).map(|()| Exit::Success);
+    }
+    let mut snapshot = session.snapshot(!args.all)?;
+    snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
+    let mut jobs = survey::survey(&session, &snapshot, false);
+    jobs.retain(|job| if args.all { job.has_processes_or_waits() } else { job.stored.as_ref().is_none_or(is_recent) });
+
+    let details: Vec<Option<RecordDetails>> = jobs.iter().map(record_details).collect();
+    let rows: Vec<JobRow> = jobs
+        .iter()
+        .zip(&details)
+        .map(|(job, record)| JobRow { summary: &job.summary, record: record.as_ref() })
+        .collect();
+    console.print(&if args.json {
+        jobs::format_json(&rows, &snapshot.list)
+    } else {
+        jobs::format_table(&rows, args.all, console.colour_style())
+    })?;
+    if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
+        console.info(if args.all { "no job is running or waiting" } else { "you have no jobs" });
+    }
+    for (id, error) in &snapshot.unusable {
+        console.warn(format_args!("skipped the record of job {id}: {error}"));
+    }
+    for notice in jobs::notices(&snapshot.list) {
+        console.warn(notice);
+    }
+    session.resume_stalled_jobs();
+    match snapshot.daemon_error {
+        Some(failure) => {
+            let missing = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
+            Err(Failure { message: format!("{missing} are not listed: {}", failure.message), ..failure })
+        }
+        None => Ok(Exit::Success),
+    }
+}
+
+fn is_recent(job: &StoredJob) -> bool {
+    !matches!(&job.progress, Progress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) > SHOWN_AFTER_END_SECONDS)
+}
+
+fn record_details(job: &Job) -> Option<RecordDetails> {
+    let record = &job.stored.as_ref()?.record;
+    Some(RecordDetails {
+        exit_code: job.end().and_then(|end| end.exit_code),
+        reason: job.note.clone(),
+        command: record.command.clone(),
+        log: record.log.to_string_lossy().into_owned(),
+        submitted_at: record.submitted_at,
+        started_at: job.start().map(|start| start.at),
+        ended_at: job.end().map(|end| end.at),
+    })
+}
+
+/// Ids and names, one per line. Nothing here may be slow or change a job.
+fn completion_words(session: &Session, kind: CompletionKind) -> Result<String, Failure> {
+    let mut snapshot = match kind {
+        CompletionKind::Detached => session.add_records(Snapshot::default())?,
+        CompletionKind::Unfinished => session.snapshot(true)?,
+    };
+    snapshot.stored.retain(is_recent);
+    // bash expands the words that it offers.
+    let is_plain = |name: &str| {
+        name.starts_with(char::is_alphanumeric)
+            && name.chars().all(|char| char.is_alphanumeric() || "-_.+".contains(char))
+    };
+    let mut words = BTreeSet::new();
+    for job in select::candidates(&snapshot).iter().filter(|job| job.is_unfinished || kind == CompletionKind::Detached)
+    {
+        words.insert(format!("{}\n", job.id));
+        words.extend(is_plain(job.name).then(|| format!("{}\n", job.name)));
+    }
+    Ok(words.into_iter().collect())
+}

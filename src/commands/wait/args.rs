@@ -1,0 +1,27 @@
+//! Arguments of `peermon wait`.
+
+use clap::Args;
+
+use crate::cli::args::ClientArgs;
+use crate::commands::help;
+use crate::config::values::WaitTime;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon wait bert && peermon run --detach -- python evaluate.py", "Submit a job once another has succeeded"),
+    ("peermon wait --timeout 2h kq3vx7ab mz2hd5rt", "Wait up to two hours for two jobs"),
+];
+
+/// `peermon wait`
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = help::examples(EXAMPLES))]
+pub struct WaitArgs {
+    /// Wait for these jobs: ids, unique starts of ids, or names
+    #[arg(id = "detached_job", value_name = "ID", required = true)]
+    pub jobs: Vec<String>,
+    /// Give up after TIME, such as 10m, and exit with 124; the jobs continue
+    #[arg(short, long, value_name = "TIME")]
+    pub timeout: Option<WaitTime>,
+    /// The daemon to ask.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}

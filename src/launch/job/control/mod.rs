@@ -1,0 +1,57 @@
+//! Checks, cancels and reads jobs on the host that runs them.
+//!
+//! A command calls [`host`] directly for this host. For another it uses [`remote`], which logs in as the user and runs
+//! `peermon hold job`. That reads one [`Request`], a line of JSON, and prints [`REPLY_BANNER`] and the reply. The daemon
+//! has no power over processes: it only names them.
+
+pub mod host;
+pub mod log;
+pub mod remote;
+mod stop;
+
+use std::ffi::OsString;
+
+use serde::{Deserialize, Serialize};
+
+use super::find_daemon::DaemonLocator;
+use super::records::{End, HostProcess};
+use crate::model::job::JobId;
+
+/// Separates the reply from whatever the login shell prints.
+const REPLY_BANNER: &str = "peermon-job-reply-1";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Request {
+    /// The reply is an [`Outcomes`], as JSON. `store` is the path of the caller's records, which the host may share.
+    Jobs { action: Action, jobs: Vec<Subject>, store: OsString, daemon: Option<DaemonLocator> },
+    /// The reply is the file, and whatever is appended to it while `writer` runs.
+    Log { path: OsString, writer: Option<HostProcess> },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Action {
+    Check,
+    Cancel,
+}
+
+/// A job to act on.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Subject {
+    pub id: JobId,
+    /// The owner of a detached job that has started, if the caller has its record.
+    pub owner: Option<HostProcess>,
+}
+
+/// The state of a job after an action.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    /// It still has processes.
+    Running,
+    Ended(End),
+    /// It has no record, and nothing of it is left on the host.
+    Gone,
+    /// The action failed, for this reason.
+    Failed(String),
+}
+
+pub(crate) type Outcomes = Vec<(JobId, Outcome)>;

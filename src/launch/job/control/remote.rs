@@ -1,0 +1,207 @@
+//! Sends a request to another host over ssh.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use crossbeam::channel::bounded;
+
+use super::{Action, Outcomes, REPLY_BANNER, Request, Subject};
+use crate::cli::settings::LoadedSettings;
+use crate::client::DaemonSelector;
+use crate::launch::job::caller::bootstrap;
+use crate::launch::job::find_daemon::DaemonLocator;
+use crate::launch::job::records::{HostProcess, SshArgs, Store};
+use crate::launch::ssh::command::{EXIT_SSH_FAILED, LoginSettings, SshCommand, passthrough_args};
+use crate::launch::ssh::login_error::LoginError;
+use crate::launch::ssh::options::SshOptions;
+use crate::launch::ssh::route::Route;
+use crate::model::{HostView, NodeId};
+
+/// A host that gossip has given up on may only have lost its daemon, so it gets a short attempt.
+const CONNECT_SECONDS: u32 = 10;
+const CONNECT_SECONDS_IF_DOWN: u32 = 2;
+
+/// Bounds a request that needs no typing, for example if the host's home directory hangs.
+const UNATTENDED_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// A proxy command can keep ssh's error stream open.
+const MESSAGES_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An existing shared connection is used, because it may be the only way in without a second factor.
+const SSH_OPTIONS: [(&str, &str); 9] = [
+    ("ControlMaster", "no"),
+    ("RemoteCommand", "none"),
+    ("RequestTTY", "no"),
+    ("PermitLocalCommand", "no"),
+    ("ClearAllForwardings", "yes"),
+    ("ForwardAgent", "no"),
+    ("ForwardX11", "no"),
+    ("LogLevel", "INFO"),
+    ("ServerAliveInterval", "15"),
+];
+
+/// Why a host gave no complete reply.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RemoteError {
+    /// ssh could not connect or log in. `message` is its last line.
+    #[error("ssh failed ({message})")]
+    Login { cause: LoginError, message: String },
+    #[error("{0}")]
+    Failed(String),
+    /// The reader of this process's output has gone.
+    #[error("the output was closed")]
+    OutputClosed,
+}
+
+impl RemoteError {
+    pub fn is_unreachable(&self) -> bool {
+        matches!(self, Self::Login { cause: LoginError::Network(_), .. })
+    }
+
+    /// Whether the login might succeed if ssh could ask the user.
+    pub fn needs_prompt(&self) -> bool {
+        matches!(self, Self::Login { cause: LoginError::Denied | LoginError::UnknownHostKey, .. })
+    }
+
+    pub fn hint(&self, host: &str) -> String {
+        match self {
+            Self::Login { cause, .. } => cause.hint(host, true),
+            Self::Failed(_) | Self::OutputClosed => String::new(),
+        }
+    }
+}
+
+/// A way to log in to one host.
+#[derive(Clone, Debug)]
+pub(crate) struct RemoteHost {
+    ssh: SshCommand,
+    id: Option<NodeId>,
+    may_prompt: bool,
+}
+
+impl RemoteHost {
+    /// `view` is the host's row in the table, if it has one.
+    pub fn new(
+        settings: &LoadedSettings,
+        name: &str,
+        view: Option<&HostView>,
+        args: &SshArgs,
+        may_prompt: bool,
+    ) -> Self {
+        let SshArgs { login, options, config } = args.clone();
+        let login = LoginSettings::new(settings, SshOptions { login, options, config, ..SshOptions::default() });
+        let ssh = match view {
+            Some(view) => SshCommand::for_route(&login, &Route::without_probing(&login, view)),
+            None => SshCommand::new(&login.program, passthrough_args(&login.options), name),
+        };
+        let is_down = view.is_some_and(|view| !view.state.is_available());
+        let timeout = if is_down { CONNECT_SECONDS_IF_DOWN } else { CONNECT_SECONDS };
+        let ssh = ssh.with_options(&SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
+        let ssh = ssh.with_flag(format!("-oConnectTimeout={timeout}"));
+        let ssh = if may_prompt { ssh } else { ssh.with_options(&[("BatchMode", "yes".to_owned())]) };
+        Self { ssh, id: view.map(|view| view.id), may_prompt }
+    }
+
+    pub fn act(
+        self,
+        action: Action,
+        jobs: &[Subject],
+        store: &Store,
+        daemon: &DaemonSelector,
+    ) -> Result<Outcomes, RemoteError> {
+        let daemon = self.id.map(|id| DaemonLocator::new(id, daemon));
+        let request = Request::Jobs { action, jobs: jobs.to_vec(), store: store.path().into(), daemon };
+        let timeout = if self.may_prompt { Duration::MAX } else { UNATTENDED_TIMEOUT };
+        self.exchange(&request, timeout, |mut reply| {
+            let mut line = String::new();
+            reply.read_line(&mut line)?;
+            Ok(serde_json::from_str(&line)?)
+        })
+    }
+
+    /// Copies a file to standard output, and what is appended to it while `writer` runs.
+    pub fn print_log(self, path: &Path, writer: Option<HostProcess>) -> Result<(), RemoteError> {
+        self.exchange(&Request::Log { path: path.into(), writer }, Duration::MAX, |mut reply| {
+            let mut stdout = io::stdout().lock();
+            // Progress bars do not end their lines.
+            while let bytes @ [_, ..] = reply.fill_buf()? {
+                let length = bytes.len();
+                stdout.write_all(bytes).and_then(|()| stdout.flush())?;
+                reply.consume(length);
+            }
+            Ok(())
+        })
+    }
+
+    fn exchange<T: Send + 'static>(
+        self,
+        request: &Request,
+        timeout: Duration,
+        read_reply: fn(BufReader<ChildStdout>) -> io::Result<T>,
+    ) -> Result<T, RemoteError> {
+        let line = serde_json::to_string(request).expect("only strings and numbers") + "\n";
+        let mut command = self.ssh.with_remote_command(&[bootstrap::job_control_command().into()]).into_std_command();
+        if !self.may_prompt {
+            // BatchMode does not reach the ssh that connects to a jump host.
+            command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
+        }
+        let cannot_run = |error: io::Error| RemoteError::Failed(format!("cannot run ssh: {error}"));
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(cannot_run)?;
+        let (Some(mut stdin), Some(stdout), Some(mut stderr)) =
+            (child.stdin.take(), child.stdout.take(), child.stderr.take())
+        else {
+            unreachable!("all streams are piped");
+        };
+        let ((reply_sender, reply), (messages_sender, messages)) = (bounded(1), bounded(1));
+        thread::spawn(move || {
+            let mut bytes = Vec::new();
+            let _ = io::copy(&mut stderr, &mut bytes);
+            let _ = messages_sender.send(String::from_utf8_lossy(&bytes).into_owned());
+        });
+        thread::spawn(move || {
+            // If the write fails, ssh has exited, and its status says why.
+            let _ = stdin.write_all(line.as_bytes());
+            let _ = reply_sender.send(skip_to_reply(BufReader::new(stdout)).map(read_reply));
+        });
+        let abandon = |child: &mut Child, error| {
+            let _ = child.kill().and_then(|()| child.wait());
+            Err(error)
+        };
+        let reply = match reply.recv_timeout(timeout) {
+            Err(_) => return abandon(&mut child, RemoteError::Failed(format!("no reply within {timeout:?}"))),
+            Ok(Some(Err(error))) if error.kind() == io::ErrorKind::BrokenPipe => {
+                return abandon(&mut child, RemoteError::OutputClosed);
+            }
+            Ok(reply) => reply,
+        };
+        let code = child.wait().map_err(cannot_run)?.code();
+        let messages = || messages.recv_timeout(MESSAGES_TIMEOUT).unwrap_or_default();
+        match (reply, code) {
+            (Some(Ok(reply)), Some(0)) => Ok(reply),
+            (Some(Err(error)), _) if error.raw_os_error().is_some() => {
+                Err(RemoteError::Failed(format!("cannot write the output ({error})")))
+            }
+            (None, Some(EXIT_SSH_FAILED) | None) => {
+                let messages = messages();
+                Err(RemoteError::Login { cause: LoginError::from_messages(&messages), message: last_line(&messages) })
+            }
+            (None, Some(0)) => Err(RemoteError::Failed("found no current peermon".to_owned())),
+            _ => Err(RemoteError::Failed(last_line(&messages()))),
+        }
+    }
+}
+
+/// Returns `None` if the stream ends without the banner.
+fn skip_to_reply(mut stream: BufReader<ChildStdout>) -> Option<BufReader<ChildStdout>> {
+    let has_banner = (&mut stream).split(b'\n').map_while(Result::ok).any(|line| line == REPLY_BANNER.as_bytes());
+    has_banner.then_some(stream)
+}
+
+fn last_line(messages: &str) -> String {
+    let line = messages.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("the connection closed");
+    line.trim_start_matches("peermon hold job: ").trim_start_matches("peermon hold: ").to_owned()
+}

@@ -1,0 +1,114 @@
+//! Stops the jobs that only the daemon's list identifies: foreground jobs, GPU logins and what a job has left behind.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use std::{fs, thread};
+
+use nix::sys::signal::Signal;
+
+use super::Outcome;
+use crate::launch::job::find_daemon::DaemonLocator;
+use crate::launch::job::frames::CANCEL_SIGNAL;
+use crate::launch::job::records::HostProcess;
+use crate::model::Timestamp;
+use crate::model::job::{JobId, JobState};
+use crate::os::clock;
+
+/// How long `cancel` waits for a job to end: the default grace period, and time for killed processes to exit.
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Every listing queries all hosts.
+const LISTING_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns an outcome for each job.
+pub(super) fn stop_listed_jobs(
+    daemon: Option<&DaemonLocator>,
+    ids: &[JobId],
+    deadline: Timestamp,
+) -> BTreeMap<JobId, Outcome> {
+    let mut outcomes: BTreeMap<JobId, Outcome> = ids.iter().map(|id| (*id, Outcome::Running)).collect();
+    if !ids.is_empty()
+        && let Err(reason) = signal_until_unlisted(daemon, &mut outcomes, deadline)
+    {
+        for outcome in outcomes.values_mut().filter(|outcome| **outcome == Outcome::Running) {
+            *outcome = Outcome::Failed(reason.clone());
+        }
+    }
+    outcomes
+}
+
+/// A process id can be reused between a listing and the signal. So the process is first identified by its start time,
+/// and signalled only if the next listing names the id again.
+fn signal_until_unlisted(
+    daemon: Option<&DaemonLocator>,
+    outcomes: &mut BTreeMap<JobId, Outcome>,
+    deadline: Timestamp,
+) -> Result<(), String> {
+    let daemon = daemon.ok_or("the host's daemon is unknown")?;
+    // `None` once the process has been signalled, or if it had already exited.
+    let mut identified: BTreeMap<(JobId, u32), Option<HostProcess>> = BTreeMap::new();
+    loop {
+        let (mut client, host) = daemon.find_and_connect().map_err(|error| error.to_string())?;
+        let list = client.jobs(true).map_err(|error| error.to_string())?;
+        let (mut remaining, mut signalled, mut has_new_process) = (BTreeSet::new(), Vec::new(), false);
+        for job in &list.jobs {
+            let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) else { continue };
+            for (_, pid) in job.pids.iter().filter(|(name, _)| *name == host.name) {
+                remaining.insert(job.id);
+                match identified.entry((job.id, *pid)) {
+                    Entry::Vacant(entry) => has_new_process |= entry.insert(HostProcess::from_pid(*pid).ok()).is_some(),
+                    Entry::Occupied(mut entry) => {
+                        let Some(process) = entry.get_mut().take() else { continue };
+                        match signal_job(&process, job.state) {
+                            Ok(()) => signalled.push(process),
+                            Err(reason) => *outcome = Outcome::Failed(reason.to_owned()),
+                        }
+                    }
+                }
+            }
+        }
+        for (_, outcome) in
+            outcomes.iter_mut().filter(|(id, outcome)| **outcome == Outcome::Running && !remaining.contains(*id))
+        {
+            *outcome = Outcome::Gone;
+        }
+        if has_new_process {
+            continue;
+        }
+        if remaining.is_empty() || clock::now() >= deadline {
+            return Ok(());
+        }
+        wait_for_exit(&signalled, deadline);
+        thread::sleep(LISTING_INTERVAL);
+    }
+}
+
+/// The process of a running job is its supervisor or holder, and that of a waiting job is the user's own command.
+fn signal_job(process: &HostProcess, state: JobState) -> Result<(), &'static str> {
+    let is_waiting = state == JobState::Waiting;
+    if is_waiting && is_internal_process(process) {
+        // This is the runner, which serves all of the user's detached jobs.
+        return Err("its record was not found; cancel it on the submitting host");
+    }
+    if !process.signal(if is_waiting { Signal::SIGTERM } else { CANCEL_SIGNAL }) && process.is_running() == Some(true) {
+        return Err("its process belongs to another account; use -l USER");
+    }
+    process.signal(Signal::SIGCONT);
+    Ok(())
+}
+
+fn is_internal_process(process: &HostProcess) -> bool {
+    let arguments = fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default();
+    arguments.split(|byte| *byte == 0).nth(1) == Some(b"hold".as_slice())
+}
+
+pub(super) fn wait_for_exit<'a>(processes: impl IntoIterator<Item = &'a HostProcess>, deadline: Timestamp) {
+    for process in processes {
+        while process.is_running() == Some(true) && clock::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+}

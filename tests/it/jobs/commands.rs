@@ -1,0 +1,188 @@
+//! `peermon jobs`, `logs`, `cancel` and `wait`: on prepared records without a daemon, and on real jobs.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::fixture::{Caller, Cluster, wait_until_ended};
+use crate::command::{Outcome, Sandbox, check_failure};
+use crate::support::records::Records;
+use crate::support::wait::{ensure, eventually};
+
+const DAY: u64 = 24 * 3600;
+
+/// A home directory without a daemon, in which every login is refused and counted.
+fn home() -> (Sandbox, Records) {
+    let sandbox = Sandbox::new();
+    sandbox.write_script("ssh", "echo >>logins; echo 'ada@node3: Permission denied (publickey).' >&2; exit 255");
+    let records = Records::in_home(sandbox.home.path());
+    (sandbox, records)
+}
+
+fn run(sandbox: &Sandbox, arguments: &str) -> Outcome {
+    sandbox.peermon(arguments).env("PEERMON_SSH", sandbox.home.path().join("ssh")).output().unwrap().into()
+}
+
+/// The name, state and exit code of each job.
+#[track_caller]
+fn states(outcome: &Outcome) -> Value {
+    let list: Value = serde_json::from_str(&outcome.stdout).unwrap_or_else(|_| panic!("{outcome:?}"));
+    assert_eq!(list["schema"], 1);
+    list["jobs"].as_array().unwrap().iter().map(|job| json!([job["name"], job["state"], job["exit_code"]])).collect()
+}
+
+#[test]
+fn records_are_listed_without_a_daemon() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "older").start("node3").end("done", Some(0), 6 * DAY);
+    records.add("bbbbbbbb", "\x1b[2Jnewer").start("node3").end("failed", Some(3), DAY);
+    records.add("cccccccc", "queued");
+    records.add("dddddddd", "started").start("node3");
+    let outcome = run(&sandbox, "jobs --json");
+    let expected = json!([
+        ["started", "running", null],
+        ["queued", "waiting", null],
+        ["\x1b[2Jnewer", "failed", 3],
+        ["older", "done", 0]
+    ]);
+    assert_eq!(states(&outcome), expected);
+    assert!(outcome.code == Some(3) && outcome.stderr.contains("foreground jobs are not listed"), "{outcome:?}");
+    let table = run(&sandbox, "jobs").stdout;
+    assert!(table.contains("not confirmed by node3") && table.contains("newer") && !table.contains('\x1b'), "{table}");
+    assert_eq!(states(&run(&sandbox, "jobs --all --json")).as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn old_records_expire_but_logs_stay() {
+    let (sandbox, records) = home();
+    let hidden = records.add("aaaaaaaa", "").start("node3").end("failed", Some(3), 8 * DAY);
+    let expired = records.add("bbbbbbbb", "").start("node3").end("done", Some(0), 31 * DAY);
+    let log = sandbox.home.path().join("bbbbbbbb.out");
+    fs::write(&log, "result").unwrap();
+    assert_eq!(states(&run(&sandbox, "jobs --json")), json!([]));
+    assert_eq!([hidden.0.exists(), expired.0.exists(), log.exists()], [true, false, true]);
+    assert_eq!(run(&sandbox, "wait aaaaaaaa").code, Some(3));
+}
+
+#[test]
+fn unusable_records_are_reported_and_kept() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "good").start("node3").end("done", Some(0), 60);
+    let (damaged, newer) =
+        (records.add("bbbbbbbb", "").0.join("job.json"), records.add("cccccccc", "").0.join("job.json"));
+    fs::write(&damaged, "{\"vers").unwrap();
+    fs::write(&newer, r#"{"version": 2}"#).unwrap();
+    let outcome = run(&sandbox, "jobs --json");
+    assert_eq!(states(&outcome), json!([["good", "done", 0]]));
+    assert!(
+        outcome.stderr.contains("bbbbbbbb/job.json is damaged") && outcome.stderr.contains("newer peermon"),
+        "{outcome:?}"
+    );
+    check_failure(&run(&sandbox, "logs bbbbbbbb"), 1, "is damaged", "");
+    check_failure(&run(&sandbox, "wait cccccccc"), 125, "newer peermon", "upgrade");
+    check_failure(&run(&sandbox, "cancel cccccccc"), 1, "newer peermon", "upgrade");
+    run(&sandbox, "cancel --all");
+    assert_eq!([&damaged, &newer].map(|path| fs::read_to_string(path).unwrap()), ["{\"vers", r#"{"version": 2}"#]);
+    assert_eq!(fs::read_dir(newer.parent().unwrap()).unwrap().count(), 1);
+}
+
+#[test]
+fn wait_returns_the_first_failure() {
+    let (sandbox, records) = home();
+    for (id, state, code) in [("aaaaaaaa", "done", 0), ("bbbbbbbb", "failed", 3), ("cccccccc", "failed", 4)] {
+        records.add(id, state).start("node3").end(state, Some(code), 60);
+    }
+    assert_eq!(
+        run(&sandbox, "wait done --timeout 0"),
+        Outcome { stdout: String::new(), stderr: String::new(), code: Some(0) }
+    );
+    let outcome = run(&sandbox, "wait aaa ccc bbb");
+    assert_eq!((outcome.code, outcome.stderr.matches("failed with exit code").count()), (Some(4), 2), "{outcome:?}");
+    check_failure(&run(&sandbox, "wait failed"), 125, "matches 2 jobs: bbbbbbbb, cccccccc", "give the id");
+    check_failure(&run(&sandbox, "wait done --timeout soon"), 125, "soon", "");
+}
+
+#[test]
+fn wait_times_out_without_repeating_refused_logins() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "").start("node3");
+    check_failure(&run(&sandbox, "wait aaaaaaaa --timeout 0.8s"), 124, "job aaaaaaaa has not ended", "");
+    assert_eq!(fs::read_to_string(sandbox.home.path().join("logins")).unwrap(), "\n");
+}
+
+#[test]
+fn failed_login_fails_cancel_and_logs() {
+    let (sandbox, records) = home();
+    let record = records.add("aaaaaaaa", "").start("node3");
+    check_failure(&run(&sandbox, "cancel aaaaaaaa"), 7, "cannot cancel aaaaaaaa on node3", "refused the login");
+    assert!(!record.0.join("end.json").exists());
+    check_failure(&run(&sandbox, "logs aaaaaaaa"), 7, "Permission denied", "refused the login");
+    fs::write(sandbox.home.path().join("aaaaaaaa.out"), b"shared \xff").unwrap();
+    assert_eq!(sandbox.peermon("logs aaaaaaaa").env("PEERMON_SSH", "false").output().unwrap().stdout, b"shared \xff");
+}
+
+#[test]
+fn completion_offers_only_usable_jobs() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "bert");
+    records.add("bbbbbbbb", "$(id)").start("node3").end("done", Some(0), 60);
+    assert_eq!(run(&sandbox, "jobs --words unfinished").stdout, "aaaaaaaa\nbert\n");
+    assert_eq!(run(&sandbox, "jobs --words detached").stdout, "aaaaaaaa\nbbbbbbbb\nbert\n");
+}
+
+fn run_on(cluster: &Cluster, host: usize, arguments: &str) -> Outcome {
+    Caller::spawn(&mut cluster.hosts[host].job_command(arguments)).finish()
+}
+
+#[test]
+fn detached_jobs_are_read_cancelled_and_awaited() {
+    let cluster = Cluster::start(&[0, 1]);
+    let submit = |name: &str, script: &str| {
+        let outcome = cluster.run(&format!("run --detach --gpu 1 --name {name}"), script);
+        assert_eq!(outcome.code, Some(0), "{outcome:?}");
+        outcome.stdout.trim().to_owned()
+    };
+    let first = submit("first", "echo pid $$; exec sleep 60");
+    let mut follower = Caller::spawn(&mut cluster.hosts[0].job_command("logs -f first"));
+    let line = follower.first_line();
+    submit("second", "echo never");
+    submit("third", "echo result; exit 3");
+    let mut listed = states(&run_on(&cluster, 0, "jobs --json"));
+    listed.as_array_mut().unwrap().sort_by_key(ToString::to_string);
+    assert_eq!(listed, json!([["first", "running", null], ["second", "waiting", null], ["third", "waiting", null]]));
+    check_failure(
+        &run_on(&cluster, 0, "cancel frist"),
+        1,
+        "none of your jobs matches 'frist'",
+        "did you mean 'first'?",
+    );
+
+    let outcome = run_on(&cluster, 0, &format!("cancel {} second", &first[..4]));
+    assert!(outcome.code == Some(0) && outcome.stderr.contains("cancelled 2 jobs"), "{outcome:?}");
+    wait_until_ended(&line);
+    assert!(follower.finish().stderr.contains("was cancelled"));
+    assert_eq!(run_on(&cluster, 0, "wait third first").code, Some(3));
+    assert!(run_on(&cluster, 0, "logs third").stdout.starts_with("result\n"));
+    check_failure(&run_on(&cluster, 0, "logs second"), 1, "was cancelled", "");
+    assert_eq!(run_on(&cluster, 0, "wait second").code, Some(143));
+}
+
+#[test]
+fn foreground_jobs_are_listed_and_cancelled() {
+    let cluster = Cluster::start(&[0, 1]);
+    let mut running = cluster.spawn("run --gpu 1 --name running", "echo pid $$; cat");
+    let line = running.first_line();
+    let mut waiting = cluster.spawn("run --gpu 1 --name waiting", "echo started");
+    let expected = json!([["running", "running", null], ["waiting", "waiting", null]]);
+    eventually(|| {
+        let listed = states(&run_on(&cluster, 1, "jobs --json"));
+        ensure(listed == expected, listed)
+    });
+    check_failure(&run_on(&cluster, 0, "wait running"), 125, "has no record", "--detach");
+    let outcome = run_on(&cluster, 0, "cancel --all");
+    assert!(outcome.code == Some(0) && outcome.stderr.contains("cancelled 2 jobs"), "{outcome:?}");
+    wait_until_ended(&line);
+    assert_eq!(running.finish().code, Some(143));
+    assert_eq!(waiting.finish().stdout, "");
+    cluster.wait_for_free_gpus(1);
+}
