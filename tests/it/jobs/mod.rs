@@ -2,6 +2,7 @@
 
 mod amounts;
 mod commands;
+mod detach;
 mod fixture;
 mod gpus;
 mod ranks;

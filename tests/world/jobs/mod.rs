@@ -2,6 +2,8 @@
 
 mod amounts;
 mod context;
+mod detached;
+mod detached_kills;
 mod endings;
 mod job_commands;
 pub mod lab;
