@@ -157,6 +157,8 @@ table! {
         program: PathBuf,
         /// Whether to probe a candidate's ssh port first.
         probe: bool,
+        /// Whether a job may reuse the connection of an earlier one.
+        reuse: bool,
         /// The number of hosts to try.
         #[serde(deserialize_with = "deserialize_parsed")]
         tries: Count,
@@ -466,6 +468,7 @@ mod tests {
             [ssh]
             program = "ssh"
             probe = false
+            reuse = false
             tries = 3
             names = ["node*"]
             sticky = true

@@ -1,5 +1,6 @@
 //! Chooses a host, obtains its grant and prepares the ssh command that connects to it.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use super::burst;
@@ -9,9 +10,11 @@ use super::ssh::candidates::{
     ProbeResults, exclude_untrusted_host_names, is_probing_enabled, report_retry, select_candidates,
 };
 use super::ssh::command::{LoginSettings, SshCommand};
+use super::ssh::effective::EffectiveConfig;
 use super::ssh::forwarding::report_disabled_forwardings;
 use super::ssh::handover::SshSocketPasser;
 use super::ssh::last_host;
+use super::ssh::reuse::{ConnectionReuse, PooledConnection};
 use super::ssh::route::Route;
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
@@ -46,6 +49,9 @@ pub(crate) struct Connection {
     pub ssh: SshCommand,
     /// False if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
     pub is_name_trusted: bool,
+    /// ssh's configuration for the host, if it is known.
+    pub config: Option<EffectiveConfig>,
+    pub pooled: Option<PooledConnection>,
 }
 
 /// Finds hosts for one command.
@@ -61,6 +67,8 @@ pub(crate) struct Launcher<'a> {
     /// Whether the next attempt lets the daemon choose among the best hosts. See [`burst`].
     pub spreads_bursts: bool,
     pub verbose: bool,
+    /// Set if the connections are for jobs that may share them.
+    pub reuse: Option<ConnectionReuse>,
     exclusions: ExcludedHosts,
     console: &'a Console,
 }
@@ -76,6 +84,7 @@ impl<'a> Launcher<'a> {
             adds_pending_load: true,
             spreads_bursts: false,
             verbose: false,
+            reuse: None,
             exclusions: ExcludedHosts::default(),
             console,
         }
@@ -306,13 +315,24 @@ impl<'a> Launcher<'a> {
     /// Probes the hosts in order and hands the first successful connection to ssh.
     fn connect_first_reachable(&self, candidates: &[&HostView]) -> Result<Connection, Failure> {
         if !self.should_probe {
-            return Ok(self.build_connection(candidates[0], Route::without_probing(&self.login, candidates[0])));
+            let mut route = Route::without_probing(&self.login, candidates[0]);
+            let pooled = self.take_pooled_connection(candidates[0], &mut route);
+            return Ok(Connection { pooled, ..self.build_connection(candidates[0], route) });
         }
-        let (handover, console) = (SshSocketPasser::start_if_supported(), self.console);
+        let (handover, console) = (OnceCell::new(), self.console);
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
+        let mut pooled = BTreeMap::new();
         let target = |index: usize| {
             let mut route = Route::resolve(&self.login, candidates[index]);
-            if let (Ok(_), Err(reason)) = (&route.probe_addresses, &handover) {
+            if let Some(connection) = self.take_pooled_connection(candidates[index], &mut route) {
+                if connection.master.is_some() {
+                    route.probe_addresses = Err("an earlier job's connection is reused".to_owned());
+                }
+                pooled.insert(index, connection);
+            }
+            if route.probe_addresses.is_ok()
+                && let Err(reason) = handover.get_or_init(SshSocketPasser::start_if_supported)
+            {
                 route.probe_addresses = Err(reason.clone());
             }
             if let Some(reason) = route.probe_addresses.as_ref().err().filter(|_| self.verbose) {
@@ -339,13 +359,22 @@ impl<'a> Launcher<'a> {
         let chosen = results.chosen_index(console)?;
         let route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
-        let handover = outcome.connection.zip(handover.ok());
+        let handover = outcome.connection.zip(handover.into_inner().and_then(Result::ok));
         let options = handover.and_then(|(socket, handover)| handover.send_connection(&socket, route.keep_alive).ok());
         let connection = self.build_connection(candidates[chosen], route);
         Ok(Connection {
             ssh: connection.ssh.with_options(options.as_ref().map_or(&[], |options| &options[..])),
+            pooled: pooled.remove(&chosen),
             ..connection
         })
+    }
+
+    fn take_pooled_connection(&self, host: &HostView, route: &mut Route) -> Option<PooledConnection> {
+        let result = self.reuse.as_ref()?.take(&self.login, host, route, self.console);
+        if let Some(reason) = result.as_ref().err().filter(|_| self.verbose) {
+            self.console.info(format_args!("no connection reuse: {reason}"));
+        }
+        result.ok()
     }
 
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
@@ -360,7 +389,8 @@ impl<'a> Launcher<'a> {
                     .flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]),
             );
         }
-        Connection { host: host.clone(), grant: None, ssh: SshCommand::for_route(&self.login, &route), is_name_trusted }
+        let ssh = SshCommand::for_route(&self.login, &route);
+        Connection { host: host.clone(), grant: None, ssh, is_name_trusted, config: route.config, pooled: None }
     }
 }
 

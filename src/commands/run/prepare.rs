@@ -18,6 +18,7 @@ use crate::launch::launcher::Launcher;
 use crate::launch::reserve::request_shape;
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::options::SshOptions;
+use crate::launch::ssh::reuse::ConnectionReuse;
 use crate::model::job::{JobId, JobRequest, Resources};
 use crate::model::parse::size;
 use crate::os::entropy;
@@ -47,6 +48,8 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     // Reservations spread the jobs that ask for GPUs or CPUs.
     let Resources { gpus, cpus, .. } = plan.request.resources;
     launcher.spreads_bursts = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
+    // A forwarded port would outlive the job.
+    launcher.reuse.take_if(|_| !args.forwards.is_empty());
     plan.spec.nice = args.nice;
     plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
     // A host's max_job_time decides whether it can serve the job.
@@ -126,6 +129,7 @@ pub(crate) fn prepare_job<'a>(
     let login = LoginSettings::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
     let mut launcher = Launcher::new(query, login, console);
     launcher.verbose = args.verbose;
+    launcher.reuse = ConnectionReuse::new(&launcher.query.settings);
     launcher.should_probe &= !args.no_probe;
     Ok((plan, launcher))
 }

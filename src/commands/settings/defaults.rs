@@ -29,6 +29,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("choose.mem_delta", "1G"),
     ("ssh.program", "ssh"),
     ("ssh.probe", "true"),
+    ("ssh.reuse", "true"),
     ("ssh.sticky", "false"),
     ("ssh.gpu_idle_timeout", "30m"),
     ("ssh.export", "auto"),

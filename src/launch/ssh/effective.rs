@@ -47,6 +47,8 @@ pub(crate) struct EffectiveConfig {
     pub user_known_hosts_file: Option<PathBuf>,
     /// `RevokedHostKeys`
     pub revoked_keys_file: Option<String>,
+    /// Everything that ssh printed.
+    pub text: String,
 }
 
 /// `AddressFamily`
@@ -76,12 +78,22 @@ impl EffectiveConfig {
 
     /// Runs a prepared `ssh -G` command.
     pub fn from_command(command: &mut Command) -> Self {
-        let result = command.stdin(Stdio::null()).stderr(Stdio::null()).output();
+        Self::from_command_with_input(command, Stdio::null())
+    }
+
+    /// Like [`EffectiveConfig::from_command`], with a standard input.
+    pub fn from_command_with_input(command: &mut Command, input: Stdio) -> Self {
+        let result = command.stdin(input).stderr(Stdio::null()).output();
         match result {
             Ok(output) if output.status.success() => Self::parse(&String::from_utf8_lossy(&output.stdout)),
             // The real ssh invocation will report the error.
             Ok(_) | Err(_) => Self { no_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") },
         }
+    }
+
+    /// The values of a lower-case keyword.
+    pub fn values(&self, keyword: &'static str) -> impl Iterator<Item = &str> {
+        self.text.lines().filter_map(move |line| line.strip_prefix(keyword)?.strip_prefix(' '))
     }
 
     /// Parses `keyword value` lines and ignores invalid ones.
@@ -147,6 +159,7 @@ impl EffectiveConfig {
                 .collect(),
             user_known_hosts_file: value("userknownhostsfile").and_then(|list| split_paths(list).into_iter().next()),
             revoked_keys_file: value("revokedhostkeys").map(str::to_owned),
+            text: text.to_owned(),
         }
     }
 }

@@ -67,6 +67,8 @@ impl SshSocketPasser {
     pub fn send_connection(self, connection: &TcpStream, keep_alive: bool) -> io::Result<[(&'static str, String); 2]> {
         connection.set_nonblocking(false)?;
         SockRef::from(connection).set_keepalive(keep_alive)?;
+        // ssh sets this only after the login, which would wait for a delayed acknowledgement.
+        connection.set_nodelay(true)?;
         self.helper.send_connection(connection.as_fd())?;
         let command = format!("'{}' ssh-config take {} %h %p", self.program, self.helper.name);
         Ok([("ProxyCommand", command), ("ProxyUseFdpass", "yes".to_owned())])

@@ -13,6 +13,7 @@ pub mod last_host;
 pub mod login_error;
 pub mod options;
 pub mod remote_shell;
+pub mod reuse;
 pub mod route;
 pub mod sticky;
 pub mod unattended;

@@ -31,6 +31,8 @@ pub(crate) struct Route {
     pub unverified_host_forwardings: Vec<&'static str>,
     /// The addresses to probe, or why ssh must connect by itself.
     pub probe_addresses: Result<Vec<IpAddr>, String>,
+    /// The configuration for this destination and these options, if ssh has been asked for it.
+    pub config: Option<EffectiveConfig>,
 }
 
 impl Route {
@@ -82,6 +84,7 @@ impl Route {
                 is_name_verified: true,
                 unverified_host_forwardings,
                 probe_addresses,
+                config: None,
             };
         }
         Self::resolve(login, host)
@@ -107,7 +110,8 @@ impl Route {
         let address = address_of(host, effective.family);
         let destination = address.map_or(destination, |address| address.to_string());
         let route = Self::from_config(login, &destination, effective, address.into_iter().collect());
-        Self { options: vec!["-o".into(), host_key_alias_option(host.name.as_str())], ..route }
+        let config = route.config.filter(|_| address.is_none_or(|address| address == host.address));
+        Self { options: vec!["-o".into(), host_key_alias_option(host.name.as_str())], config, ..route }
     }
 
     fn by_name(login: &LoginSettings, host: &HostView, effective: EffectiveConfig, resolved: Vec<IpAddr>) -> Self {
@@ -127,6 +131,8 @@ impl Route {
             options,
             is_name_verified: false,
             unverified_host_forwardings,
+            // The address may select other `Match` blocks.
+            config: None,
             ..Self::from_config(login, name, effective, address.into_iter().collect())
         }
     }
@@ -137,9 +143,9 @@ impl Route {
         effective: EffectiveConfig,
         addresses: Vec<IpAddr>,
     ) -> Self {
-        let EffectiveConfig { port, family, keep_alive, no_probe_reason, .. } = effective;
+        let EffectiveConfig { port, family, keep_alive, .. } = effective;
         let addresses = addresses.into_iter().filter(|address| family.contains(address)).collect();
-        let no_probe_reason = no_probe_reason.or_else(|| option_that_prevents_probing(login));
+        let no_probe_reason = effective.no_probe_reason.clone().or_else(|| option_that_prevents_probing(login));
         Self {
             options: Vec::new(),
             destination: destination_with_user(login, destination),
@@ -148,6 +154,7 @@ impl Route {
             is_name_verified: true,
             unverified_host_forwardings: Vec::new(),
             probe_addresses: no_probe_reason.map_or(Ok(addresses), Err),
+            config: Some(effective),
         }
     }
 }

@@ -10,6 +10,7 @@ pub mod lab;
 mod outages;
 mod ranks;
 mod reservations;
+mod reuse;
 mod run;
 mod ssh_setup;
 mod time_limits;

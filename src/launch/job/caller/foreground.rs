@@ -116,6 +116,7 @@ pub(crate) fn run(
         let has_run = matches!(outcome, JobOutcome::Detached)
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
+        let is_stale = matches!(outcome, JobOutcome::StaleConnection);
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.
             JobOutcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
@@ -130,6 +131,9 @@ pub(crate) fn run(
             observer.record_refused_login(host.id, failure);
         }
         match (start_failure, status.failure.clone()) {
+            (_, Some(_)) if is_stale => {
+                launcher.reuse.iter_mut().for_each(|reuse| reuse.takes_idle_connections = false)
+            }
             (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
                 launcher.postpone_host(host.id, failure)
             }

@@ -13,6 +13,7 @@ mod ranks;
 mod reader;
 pub mod remote;
 pub mod retry;
+mod session;
 pub mod signals;
 mod ssh_messages;
 pub mod status;

@@ -128,7 +128,8 @@ fn supervise_ranks(
                     }
                 }
                 // This rank never started, but others may have, so the job must not be repeated.
-                let is_too_late = has_started && matches!(outcome, JobOutcome::Interrupted);
+                let is_too_late =
+                    has_started && matches!(outcome, JobOutcome::Interrupted | JobOutcome::StaleConnection);
                 failures.push((rank, if is_too_late { JobOutcome::Disconnected } else { outcome }));
             }
         }

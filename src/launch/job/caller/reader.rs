@@ -1,7 +1,6 @@
 //! Reads the supervisor's greeting and reports, writes the job's output, and passes the rest on as events.
 
-use std::io::{BufRead, BufReader, Read};
-use std::process::ChildStdout;
+use std::io::{BufRead, BufReader, PipeReader, Read};
 
 use crossbeam::channel::Sender;
 
@@ -22,14 +21,14 @@ pub(super) struct SupervisorMessageReader {
 
 impl SupervisorMessageReader {
     /// `on_start` gets the supervisor's version.
-    pub fn run(&self, mut ssh: BufReader<ChildStdout>, on_start: impl FnOnce(u8)) {
+    pub fn run(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) {
         let last_event = self.wait_for_supervisor_banner(&mut ssh).err();
         let _ = self
             .events
             .send(last_event.unwrap_or_else(|| Event::Finished(self.read_supervisor_messages(ssh, on_start))));
     }
 
-    fn read_supervisor_messages(&self, mut ssh: BufReader<ChildStdout>, on_start: impl FnOnce(u8)) -> JobOutcome {
+    fn read_supervisor_messages(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) -> JobOutcome {
         let _ = self.events.send(Event::Greeted);
         let (mut version, mut on_start) = (1, Some(on_start));
         let notify = |notice| drop(self.events.send(Event::JobNotice(notice)));

@@ -2,17 +2,16 @@
 //!
 //! A [`RemoteJob`] installs no signal handlers and uses only the streams given to it, so one process can control several.
 
-use std::io::{self, BufReader};
-use std::process::{Child, ChildStdin};
+use std::io::{self, BufReader, PipeWriter};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
 use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 
 use super::reader::SupervisorMessageReader;
+use super::session::{SessionStreams, SshSession};
 use super::ssh_messages::SshMessages;
 use super::streams::{Streams, forward_input};
 use super::transport::Transport;
@@ -80,6 +79,8 @@ pub(crate) enum JobOutcome {
     },
     /// The connection broke after the login, but before the command was allowed to start.
     Interrupted,
+    /// An earlier job's connection failed before the command was allowed to start. A new login may work.
+    StaleConnection,
     /// The login hung. Nothing was started.
     LoginTimedOut,
     /// The job was stopped before it started, or its end could not be awaited because its output is blocked.
@@ -161,13 +162,13 @@ impl JobHandle {
 
 /// A job on another host.
 pub(crate) struct RemoteJob {
-    ssh: Child,
+    ssh: SshSession,
     spec: JobSpec,
     sender: Sender<Event>,
     events: Receiver<Event>,
     control_sender: Sender<ControlMessage>,
     /// Taken when the supervisor has greeted. Until then, shell startup files could consume what is sent.
-    unopened_control_channel: Option<(ChildStdin, Receiver<ControlMessage>)>,
+    unopened_control_channel: Option<(PipeWriter, Receiver<ControlMessage>)>,
     ssh_messages: SshMessages,
     ssh_could_prompt_user: bool,
     /// Whether the command is known not to have started, although the supervisor has greeted.
@@ -182,9 +183,7 @@ impl RemoteJob {
         streams: Streams,
         on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
-        let mut ssh = transport.spawn_supervisor_over_ssh(&spec)?;
-        let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
-        let ((stdin, stdout), stderr) = pipes.expect("all three are piped");
+        let (ssh, SessionStreams { stdin, stdout, stderr }) = transport.spawn_supervisor_over_ssh(&spec)?;
         let ((sender, events), (control_sender, queued)) = (channel::unbounded(), channel::unbounded());
         let (permit_sender, permits) = channel::unbounded();
         let Streams { input, is_terminal, output, stderr_writer: errors } = streams;
@@ -223,28 +222,28 @@ impl RemoteJob {
 
     /// Waits for the end of the job, then closes the connection.
     pub fn wait(mut self, notify: impl FnMut(JobNotice)) -> JobOutcome {
-        let outcome = self.monitor_until_job_ends(notify);
-        if !matches!(
-            outcome,
-            Some(
-                JobOutcome::Cancelled(_)
-                    | JobOutcome::LoginTimedOut
-                    | JobOutcome::TimedOut
-                    | JobOutcome::HostDown
-                    | JobOutcome::Rebooted
-            )
-        ) {
-            self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT);
-        }
-        // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works.
-        let _ = kill(Pid::from_raw(self.ssh.id().cast_signed()), Signal::SIGHUP);
-        self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT);
-        let _ = self.ssh.kill();
-        let code = self.ssh.wait().ok().and_then(|status| status.code());
-        let outcome = outcome.unwrap_or_else(|| {
-            let error = LoginError::from_messages(&self.ssh_messages.text());
-            JobOutcome::NotConnected { code, error, ssh_could_prompt_user: self.ssh_could_prompt_user }
-        });
+        let (is_reused, is_open) = (self.ssh.is_reused(), self.ssh.wait_until_open());
+        let outcome = if is_open { self.monitor_until_job_ends(notify) } else { None };
+        let is_abandoned = !is_open
+            || matches!(
+                outcome,
+                Some(
+                    JobOutcome::Cancelled(_)
+                        | JobOutcome::LoginTimedOut
+                        | JobOutcome::TimedOut
+                        | JobOutcome::HostDown
+                        | JobOutcome::Rebooted
+                )
+            );
+        let code = self.ssh.close(is_abandoned, || self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT));
+        let outcome = match outcome {
+            None | Some(JobOutcome::Interrupted) if is_reused => JobOutcome::StaleConnection,
+            Some(outcome) => outcome,
+            None => {
+                let error = LoginError::from_messages(&self.ssh_messages.text());
+                JobOutcome::NotConnected { code, error, ssh_could_prompt_user: self.ssh_could_prompt_user }
+            }
+        };
         // A network error becomes part of peermon's own message, and a cancelled login's errors would mislead.
         if !matches!(outcome, JobOutcome::Cancelled(_) | JobOutcome::NotConnected { error: LoginError::Network(_), .. })
         {

@@ -50,7 +50,9 @@ impl StartFailureTracker {
                 }
                 _ => StartFailure::Refused,
             }),
-            JobOutcome::Interrupted | JobOutcome::Ended(JobEnd::ResourcesTaken(_)) => Some(StartFailure::Temporary),
+            JobOutcome::Interrupted | JobOutcome::StaleConnection | JobOutcome::Ended(JobEnd::ResourcesTaken(_)) => {
+                Some(StartFailure::Temporary)
+            }
             JobOutcome::Ended(JobEnd::NotReserved(_)) => {
                 let count = self.failed_takeovers.entry(host).or_default();
                 *count += 1;

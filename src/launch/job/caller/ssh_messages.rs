@@ -1,6 +1,6 @@
 //! Relays what ssh itself prints, and keeps the text of the login so that a failure can be explained.
 
-use std::process::ChildStderr;
+use std::io::PipeReader;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
@@ -32,7 +32,7 @@ struct CapturedStderr {
 
 impl SshMessages {
     /// Unless ssh may prompt, its messages are held back until [`SshMessages::print_deferred_messages`].
-    pub fn relay(mut stderr: ChildStderr, stderr_writer: SharedWriter, may_prompt: bool) -> Self {
+    pub fn relay(mut stderr: PipeReader, stderr_writer: SharedWriter, may_prompt: bool) -> Self {
         let captured_stderr =
             Arc::new(Mutex::new(CapturedStderr { text: Vec::new(), is_printing_deferred: !may_prompt }));
         let (running, eof_receiver) = channel::bounded(0);

@@ -91,7 +91,7 @@ impl JobStatus {
                 let failure = Failure::new(Exit::Network, format_args!("ssh to {host} failed{detail}"), hint);
                 Self { code: EXIT_SSH_FAILED, failure: Some(failure) }
             }
-            JobOutcome::Interrupted => {
+            JobOutcome::Interrupted | JobOutcome::StaleConnection => {
                 connection_lost(format!("the connection to {host} broke before the job started"))
             }
             JobOutcome::LoginTimedOut => connection_lost(format!("the login to {host} timed out")),

@@ -1,21 +1,28 @@
 //! Starts the ssh client that carries a job, so that only the job's own rules end the connection.
 
+use std::cell::Cell;
 use std::ffi::OsString;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::{env, io};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use procfs::process::Process;
 
+use super::session::{SessionStreams, SshSession};
 use super::{bootstrap, signals};
 use crate::launch::job::frames::{Detachment, JobSpec};
 use crate::launch::ssh::command::SshCommand;
 use crate::launch::ssh::effective::EffectiveConfig;
+use crate::launch::ssh::reuse::{self, PooledConnection};
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
+use crate::os::process::background;
 
 /// The ssh command for one job.
 pub(super) struct Transport {
     ssh: SshCommand,
+    config: EffectiveConfig,
+    /// Taken by the session.
+    pooled: Cell<Option<PooledConnection>>,
     /// Whether ssh may ask for a password or about a host key.
     pub may_prompt: bool,
     /// The account that ssh will log in to, if it says so.
@@ -24,16 +31,26 @@ pub(super) struct Transport {
 
 impl Transport {
     /// Adapts `ssh` to a job. `forwards` are the values of `-L`, and `is_concurrent` says that other logins are starting too.
-    pub fn new(ssh: SshCommand, forwards: &[OsString], is_concurrent: bool) -> Self {
+    pub fn new(
+        ssh: SshCommand,
+        config: Option<EffectiveConfig>,
+        pooled: Option<PooledConnection>,
+        forwards: &[OsString],
+        is_concurrent: bool,
+    ) -> Self {
+        let config = config.unwrap_or_else(|| ssh.effective_config());
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
         let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
-        let config = EffectiveConfig::from_command(&mut ssh.clone().with_flag("-G").into_std_command());
         // This ssh ends with the job, and would end every session that shares its connection.
         if config.is_foreground_master {
             ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
         }
         let may_prompt = !is_concurrent && can_prompt_user();
         let has_forwards = !forwards.is_empty() || has_forward_option(&ssh);
+        let pooled = pooled.filter(|_| !has_forwards);
+        if let Some(pooled) = &pooled {
+            ssh = ssh.with_options(&pooled.master_options());
+        }
         // These come after the user's -o options, and so override only the configuration files.
         let overrides = [
             (!may_prompt, "BatchMode=yes"),
@@ -55,15 +72,26 @@ impl Transport {
         for forward in forwards {
             ssh = ssh.with_flag("-L").with_flag(forward);
         }
-        Self { ssh, may_prompt, user: config.user }
+        Self { ssh, may_prompt, user: config.user.clone(), config, pooled: Cell::new(pooled) }
     }
 
     /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
-    pub fn spawn_supervisor_over_ssh(&self, spec: &JobSpec) -> io::Result<Child> {
+    pub fn spawn_supervisor_over_ssh(&self, spec: &JobSpec) -> io::Result<(SshSession, SessionStreams)> {
+        let remote_command = bootstrap::supervisor_command(spec.nice, spec.detachment.is_some());
+        let slot = match self.pooled.take() {
+            Some(PooledConnection { slot, master: Some(master) }) => {
+                return SshSession::reuse(master, slot, &remote_command, &reuse::variables_to_send(&self.config));
+            }
+            pooled => pooled.map(|pooled| pooled.slot),
+        };
         // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(self.ssh.args());
-        command.arg(bootstrap::supervisor_command(spec.nice, spec.detachment.is_some()));
+        command.arg(remote_command);
+        if slot.is_some() {
+            // If this caller is itself part of a job, the master must not end with that job.
+            background::exclude_from_jobs(&mut command);
+        }
         // The job that is being checked will not have this agent.
         if matches!(spec.detachment, Some(Detachment::Check { .. }))
             && SshAgentState::detect() == SshAgentState::Forwarded
@@ -81,7 +109,7 @@ impl Transport {
         let previous = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
         let child = command.spawn();
         previous.thread_set_mask()?;
-        child
+        Ok(SshSession::of_process(child?, slot))
     }
 }
 

@@ -1,0 +1,94 @@
+//! The ssh session of one job: an ssh process, or a channel of a connection that an earlier job has left.
+
+use std::io::{self, PipeReader, PipeWriter};
+use std::os::fd::{AsFd, OwnedFd};
+use std::process::Child;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::launch::ssh::reuse::control::ControlClient;
+use crate::launch::ssh::reuse::pool::Slot;
+
+/// The local ends of the remote command's standard streams.
+pub(super) struct SessionStreams {
+    pub stdin: PipeWriter,
+    pub stdout: PipeReader,
+    pub stderr: PipeReader,
+}
+
+pub(super) enum SshSession {
+    /// With a slot, ssh leaves its connection there.
+    Login(Child, Option<Slot>),
+    Reused(ControlClient, Slot),
+}
+
+impl SshSession {
+    /// All three streams of `ssh` must be piped.
+    pub fn of_process(mut ssh: Child, slot: Option<Slot>) -> (Self, SessionStreams) {
+        let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
+        let ((stdin, stdout), stderr) = pipes.expect("all three are piped");
+        let streams = SessionStreams {
+            stdin: OwnedFd::from(stdin).into(),
+            stdout: OwnedFd::from(stdout).into(),
+            stderr: OwnedFd::from(stderr).into(),
+        };
+        (Self::Login(ssh, slot), streams)
+    }
+
+    /// Runs `command` over an idle connection.
+    pub fn reuse(
+        master: ControlClient,
+        slot: Slot,
+        command: &str,
+        variables: &[Vec<u8>],
+    ) -> io::Result<(Self, SessionStreams)> {
+        let ((input, stdin), (stdout, output), (stderr, errors)) = (io::pipe()?, io::pipe()?, io::pipe()?);
+        // If this fails, the session does not open.
+        let _ = master.request_session(command, variables, [input.as_fd(), output.as_fd(), errors.as_fd()]);
+        Ok((Self::Reused(master, slot), SessionStreams { stdin, stdout, stderr }))
+    }
+
+    pub fn is_reused(&self) -> bool {
+        matches!(self, Self::Reused(..))
+    }
+
+    /// Returns false if a reused connection is dead or refuses the session. Call it once.
+    pub fn wait_until_open(&self) -> bool {
+        match self {
+            Self::Login(..) => true,
+            Self::Reused(master, _) => master.wait_until_session_opens(),
+        }
+    }
+
+    /// Ends the session and returns its exit code. Unless it `is_abandoned`, it gets time to end by itself. Only a session that
+    /// does so leaves its connection to the next job. `wait_for_eof` waits briefly for the end of the error stream.
+    pub fn close(self, is_abandoned: bool, wait_for_eof: impl Fn()) -> Option<i32> {
+        let (code, slot) = match self {
+            Self::Login(mut ssh, slot) => {
+                if !is_abandoned {
+                    wait_for_eof();
+                }
+                // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works.
+                let _ = kill(Pid::from_raw(ssh.id().cast_signed()), Signal::SIGHUP);
+                // A master keeps the stream open until the host confirms the end of the session.
+                if let Some(slot) = slot.as_ref().filter(|_| is_abandoned) {
+                    slot.close_connection();
+                }
+                wait_for_eof();
+                let _ = ssh.kill();
+                (ssh.wait().ok().and_then(|status| status.code()), slot)
+            }
+            Self::Reused(master, slot) => {
+                ((!is_abandoned).then(|| master.wait_until_session_closes()).flatten(), Some(slot))
+            }
+        };
+        if let Some(slot) = slot {
+            if code != Some(0) {
+                slot.close_connection();
+            }
+            wait_for_eof();
+        }
+        code
+    }
+}

@@ -1,0 +1,173 @@
+//! Lets a job reuse the ssh connection of an earlier one.
+//!
+//! A connection carries one job at a time, so it stays within any `MaxSessions`, and a job may close it without affecting another.
+//! The ssh that opens it leaves a master behind (`ControlPersist`), which exits once it has been idle for a few seconds.
+
+pub mod control;
+pub mod pool;
+
+use std::cell::Cell;
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{env, iter};
+
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::unistd::{Uid, User};
+
+use super::command::{LoginSettings, SshCommand};
+use super::effective::EffectiveConfig;
+use super::route::Route;
+use super::unattended::AGENT_VAR;
+use crate::cli::console::Console;
+use crate::cli::settings::LoadedSettings;
+use crate::model::HostView;
+use control::ControlClient;
+use pool::{Pool, Slot};
+
+/// Long enough for the next job of a loop or a queue, and short enough that a finished sweep leaves no logins.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const SYSTEM_CONFIG: &str = "/etc/ssh/ssh_config";
+
+/// The `ControlPath` that shows that the user has set none.
+const UNSET_PATH: &str = "/peermon-unset";
+
+/// A job's place in the pool.
+#[derive(Debug)]
+pub(crate) struct PooledConnection {
+    pub slot: Slot,
+    /// `None` if the job has to log in.
+    pub master: Option<ControlClient>,
+}
+
+impl PooledConnection {
+    /// The options with which ssh logs in and leaves its connection in the slot.
+    pub fn master_options(&self) -> [(&'static str, String); 3] {
+        [
+            ("ControlMaster", "yes".to_owned()),
+            ("ControlPath", self.slot.socket.display().to_string()),
+            ("ControlPersist", IDLE_TIMEOUT.as_secs().to_string()),
+        ]
+    }
+}
+
+/// Finds connections for the jobs of one command.
+#[derive(Debug)]
+pub(crate) struct ConnectionReuse {
+    /// False after an idle connection has failed, because the others are probably dead too.
+    pub takes_idle_connections: bool,
+    /// `[ssh] names` decides whether the agent is forwarded to some hosts.
+    has_trusted_names: bool,
+    has_warned: Cell<bool>,
+}
+
+impl ConnectionReuse {
+    /// Returns `None` if the settings turn reuse off.
+    pub fn new(settings: &LoadedSettings) -> Option<Self> {
+        let ssh = &settings.files.ssh;
+        let reuse =
+            Self { takes_idle_connections: true, has_trusted_names: ssh.names.is_some(), has_warned: Cell::new(false) };
+        ssh.reuse.unwrap_or(true).then_some(reuse)
+    }
+
+    /// Takes an idle connection to `host` or a slot for a new one, or returns why the job needs a connection of its own.
+    pub fn take(
+        &self,
+        login: &LoginSettings,
+        host: &HostView,
+        route: &mut Route,
+        console: &Console,
+    ) -> Result<PooledConnection, &'static str> {
+        let ssh = SshCommand::for_route(login, route);
+        let config = route.config.get_or_insert_with(|| ssh.effective_config());
+        check_config(config)?;
+        let files = read_config_files(login);
+        let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names), config);
+        let take = || {
+            let pool = Pool::open()?;
+            let take_idle = || if self.takes_idle_connections { pool.take_idle(&key) } else { Ok(None) };
+            if let Some((slot, master)) = take_idle()? {
+                return Ok(Ok(PooledConnection { slot, master: Some(master) }));
+            }
+            if is_sharing_turned_off(&ssh, &files)? {
+                return Ok(Err("the ssh configuration turns connection sharing off"));
+            }
+            pool.take_empty(&key, take_idle).map(|(slot, master)| Ok(PooledConnection { slot, master }))
+        };
+        take().unwrap_or_else(|error: io::Error| {
+            if !self.has_warned.replace(true) {
+                console.warn(format_args!("cannot reuse ssh connections: {error}"));
+            }
+            Err("the directory of connections is unusable")
+        })
+    }
+}
+
+/// The variables that `SendEnv` selects, as `NAME=VALUE`.
+pub(crate) fn variables_to_send(config: &EffectiveConfig) -> Vec<Vec<u8>> {
+    let patterns: Vec<_> = config.values("sendenv").flat_map(glob::Pattern::new).collect();
+    env::vars_os()
+        .filter(|(name, _)| patterns.iter().any(|pattern| pattern.matches(&name.to_string_lossy())))
+        .map(|(name, value)| [name.into_vec(), value.into_vec()].join(&b'='))
+        .collect()
+}
+
+fn check_config(config: &EffectiveConfig) -> Result<(), &'static str> {
+    let is_set = |keyword| config.values(keyword).any(|value| !matches!(value, "none" | "no" | "false"));
+    if config.hostname.is_none() {
+        Err("ssh -G printed no configuration")
+    } else if is_set("controlmaster") || is_set("controlpath") {
+        Err("the ssh configuration has its own ControlMaster settings")
+    } else if is_set("proxyjump") || is_set("proxycommand") {
+        // The proxy would stay in the first job's process group, and ssh would discard its error messages.
+        Err("the connection uses a proxy")
+    } else {
+        Ok(())
+    }
+}
+
+/// Identifies the connections that a job with these `arguments` may use. It may differ between builds.
+fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
+    // A link to the agent can have one name in successive logins.
+    let agent = env::var_os(AGENT_VAR).map(|path| (fs::metadata(&path).ok().map(|socket| socket.ino()), path));
+    // A master ends with its control group: under KillUserProcesses, that is the login that started it.
+    let control_group = fs::read("/proc/self/cgroup").ok();
+    let namespaces = ["net", "pid"].map(|kind| fs::read_link(format!("/proc/self/ns/{kind}")).ok());
+    let mut key_files = config.values("identityfile").chain(config.values("certificatefile"));
+    let directory = key_files.any(|path| !path.starts_with(['/', '~', '%'])).then(|| env::current_dir().ok());
+    let mut hasher = DefaultHasher::new();
+    (arguments, &config.text, agent, env::var_os("KRB5CCNAME"), control_group, namespaces, directory).hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
+}
+
+/// The contents of the files that ssh reads, in order. A missing one is empty.
+fn read_config_files(login: &LoginSettings) -> Vec<Vec<u8>> {
+    let paths: Vec<PathBuf> = if let Some(path) = &login.options.config {
+        vec![path.into()]
+    } else {
+        // ssh ignores HOME.
+        let user = User::from_uid(Uid::current()).ok().flatten();
+        user.map(|user| user.dir.join(".ssh/config")).into_iter().chain(iter::once(SYSTEM_CONFIG.into())).collect()
+    };
+    let read = |path: &Path| path.is_file().then(|| fs::read(path).ok()).flatten().unwrap_or_default();
+    paths.iter().map(|path| read(path)).collect()
+}
+
+/// `ssh -G` prints the same for `ControlMaster no` and `ControlPath none` as for no setting. So this appends other values to
+/// the configuration `files`: ssh uses the first value that it finds.
+fn is_sharing_turned_off(ssh: &SshCommand, files: &[Vec<u8>]) -> io::Result<bool> {
+    let mut text = File::from(memfd_create(c"ssh_config", MFdFlags::MFD_CLOEXEC)?);
+    for file in files {
+        text.write_all(file)?;
+        text.write_all(b"\nHost *\n")?;
+    }
+    writeln!(text, "ControlMaster auto\nControlPath {UNSET_PATH}")?;
+    let mut command = ssh.clone().with_flag("-G").with_flag("-F").with_flag("/dev/stdin").into_std_command();
+    let config = EffectiveConfig::from_command_with_input(&mut command, text.into());
+    Ok(!(config.values("controlmaster").eq(["auto"]) && config.values("controlpath").eq([UNSET_PATH])))
+}

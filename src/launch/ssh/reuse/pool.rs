@@ -1,0 +1,173 @@
+//! The directory of a user's reusable connections.
+//!
+//! Connections that are interchangeable have the same key, and their masters listen on `KEY.0`, `KEY.1` and so on. A job locks
+//! such a slot for as long as it runs. A locked slot without a socket is a login in progress.
+
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
+
+use super::control::ControlClient;
+use crate::os::fs::runtime::{self, SocketAccess};
+use crate::os::process::privileges;
+
+/// A connection takes no job after this long, so that a revoked key stops working.
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(10 * 60);
+
+/// By default sshd starts to drop connections when ten have not logged in yet (`MaxStartups`).
+const LOGINS_IN_PROGRESS_MAX: usize = 8;
+
+/// If none of the logins in progress ends for this long, they are not waited for. Each may be waiting for this process.
+const STALLED_LOGINS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The first and the longest pause while waiting for other logins.
+const INITIAL_PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(320);
+
+pub(super) struct Pool(PathBuf);
+
+impl Pool {
+    /// `XDG_RUNTIME_DIR` is removed at logout, and the home directory or `TMPDIR` may be shared between hosts.
+    pub fn open() -> io::Result<Self> {
+        let directory = PathBuf::from(format!("/tmp/peermon-ssh-{}", privileges::current_uid()));
+        runtime::ensure_dir(&directory, SocketAccess::Private, None).map_err(io::Error::other)?;
+        Ok(Self(directory))
+    }
+
+    /// Takes an idle connection that has `key`, if there is one.
+    pub fn take_idle(&self, key: &str) -> io::Result<Option<(Slot, ControlClient)>> {
+        for name in self.socket_names()?.filter(|name| name.starts_with(key)) {
+            let Some(slot) = self.try_lock(&name)? else { continue };
+            if !has_expired(&slot.socket)
+                && let Ok(client) = ControlClient::connect(&slot.socket)
+            {
+                return Ok(Some((slot, client)));
+            }
+            slot.close_connection();
+        }
+        Ok(None)
+    }
+
+    /// Takes a slot for a new connection. While too many logins are in progress, it waits, and returns what `take_idle` finds.
+    pub fn take_empty(
+        &self,
+        key: &str,
+        take_idle: impl Fn() -> io::Result<Option<(Slot, ControlClient)>>,
+    ) -> io::Result<(Slot, Option<ControlClient>)> {
+        self.close_expired_connections()?;
+        let (mut pause, mut awaited, mut changed_at) = (INITIAL_PAUSE, Vec::new(), Instant::now());
+        loop {
+            let mut logins = Vec::new();
+            for index in 0.. {
+                let name = format!("{key}.{index}");
+                if self.0.join(&name).exists() {
+                    continue;
+                }
+                match self.try_lock(&name)? {
+                    Some(slot) if !slot.socket.exists() => return Ok((slot, None)),
+                    Some(_) => {}
+                    None => logins.push(index),
+                }
+                let are_stalled = logins == awaited && changed_at.elapsed() >= STALLED_LOGINS_TIMEOUT;
+                if logins.len() == LOGINS_IN_PROGRESS_MAX && !are_stalled {
+                    break;
+                }
+            }
+            if logins != awaited {
+                (awaited, changed_at) = (logins, Instant::now());
+            }
+            thread::sleep(pause);
+            pause = (pause * 2).min(PAUSE_MAX);
+            if let Some((slot, client)) = take_idle()? {
+                return Ok((slot, Some(client)));
+            }
+        }
+    }
+
+    /// A master that was killed, as at a logout, leaves its socket behind.
+    fn close_expired_connections(&self) -> io::Result<()> {
+        for name in self.socket_names()?.filter(|name| has_expired(&self.0.join(name))) {
+            self.try_lock(&name)?.inspect(Slot::close_connection);
+        }
+        Ok(())
+    }
+
+    /// ssh creates a socket under a longer name and then links it.
+    fn socket_names(&self) -> io::Result<impl Iterator<Item = String>> {
+        let names = fs::read_dir(&self.0)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+        Ok(names.filter(|name| name.matches('.').count() == 1))
+    }
+
+    /// Locks one byte of the directory, so that no lock file remains however the process ends. A directory allows only shared
+    /// locks, so the lock counts if nobody else has one too.
+    fn try_lock(&self, name: &str) -> io::Result<Option<Slot>> {
+        let mut hasher = DefaultHasher::new();
+        name.hash(&mut hasher);
+        let lock = |kind: libc::c_int| libc::flock {
+            l_type: kind as libc::c_short,
+            l_whence: libc::SEEK_SET as libc::c_short,
+            l_start: (hasher.finish() as libc::off_t) & (libc::off_t::MAX >> 1),
+            l_len: 1,
+            l_pid: 0,
+        };
+        let (directory, mut conflict) = (File::open(&self.0)?, lock(libc::F_WRLCK));
+        fcntl(&directory, FcntlArg::F_OFD_SETLK(&lock(libc::F_RDLCK)))?;
+        fcntl(&directory, FcntlArg::F_OFD_GETLK(&mut conflict))?;
+        let is_exclusive = libc::c_int::from(conflict.l_type) == libc::F_UNLCK;
+        Ok(is_exclusive.then(|| Slot { socket: self.0.join(name), _lock: directory }))
+    }
+}
+
+/// A socket from the future counts too, because the clock has been set back.
+fn has_expired(socket: &Path) -> bool {
+    let created = fs::metadata(socket).and_then(|metadata| metadata.modified());
+    created.is_ok_and(|time| !time.elapsed().is_ok_and(|age| age < CONNECTION_LIFETIME))
+}
+
+/// The exclusive use of one connection, which may not exist yet. Dropping it leaves the connection to the next job.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    pub(super) socket: PathBuf,
+    _lock: File,
+}
+
+impl Slot {
+    /// Ends the connection, if there is one.
+    pub fn close_connection(&self) {
+        if let Ok(client) = ControlClient::connect(&self.socket) {
+            client.terminate_master();
+        }
+        let _ = fs::remove_file(&self.socket);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn locked_slot_is_not_given_out_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let pool = Pool(directory.path().to_owned());
+        let take = |key| pool.take_empty(key, || Ok(None)).unwrap().0;
+        let slots = [take("a"), take("a"), take("b")];
+        assert_eq!(slots.each_ref().map(|slot| slot.socket.file_name().unwrap()), ["a.0", "a.1", "b.0"]);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn socket_without_a_master_is_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("a.0");
+        drop(UnixListener::bind(&socket).unwrap());
+        assert!(Pool(directory.path().to_owned()).take_idle("a").unwrap().is_none());
+        assert!(!socket.exists());
+    }
+}
