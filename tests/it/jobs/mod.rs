@@ -5,6 +5,7 @@ mod commands;
 mod detach;
 mod fixture;
 mod gpus;
+mod listing;
 mod ranks;
 mod run;
 mod signals;

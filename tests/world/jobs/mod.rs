@@ -7,6 +7,7 @@ mod detached_kills;
 mod endings;
 mod job_commands;
 pub mod lab;
+mod listing;
 mod outages;
 mod ranks;
 mod reservations;

@@ -1,0 +1,45 @@
+//! What two accounts see of each other's jobs.
+
+#[test]
+fn other_names_appear_only_with_share_users() {
+    let script = r#"
+use_system_daemons
+start_lab 2
+# sees USER FIELD VALUE...: the values of a field in the list of all jobs, from the other login host.
+sees() {
+    [ "$(on 2 as "$1" peermon jobs --all --json 2>/dev/null |
+        python3 -c 'import json, sys; print(*(job[sys.argv[1]] for job in json.load(sys.stdin)["jobs"]))' "$2")" = "${*:3}" ]
+}
+gpu_users() { [ "$(on 2 as "$1" peermon gpus | grep -ow 'ada\|bob' | xargs)" = "$2" ]; }
+submit_as() { as "$1" peermon run --gpu 1 --name "$2" -- sleep 600 &>>/tmp/lab/jobs.log </dev/null & }
+
+submit_as ada bert
+eventually sees ada state running
+sleep 1
+submit_as bob vit
+eventually sees ada state running running
+submit_as bob next
+eventually sees ada state running running waiting
+sees ada user ada None None
+sees ada name bert None None
+sees bob user None bob bob
+sees bob name None vit next
+eventually gpu_users ada ada
+eventually gpu_users bob bob
+exits 0 share_users on 2 as ada peermon jobs --all >/dev/null
+
+# The server does not give away the names of its own account's jobs.
+on 2 as bob peermon serve --listen 9180 &>/tmp/lab/serve.log &
+api() { python3 -c 'import urllib.request as r; print(r.urlopen("http://127.0.0.1:9180/api/v1/jobs").read().decode())'; }
+eventually api >/tmp/api.json 2>/dev/null
+same "$(grep -o '"own":false' /tmp/api.json | wc -l) $(grep -c 'bob\|vit\|sleep' /tmp/api.json)" '3 0'
+
+# Only the target shares names, so the job that waits on a login host stays anonymous.
+printf '[host]\nshare_users = true\n' >"$LAB_DIR/etc/peermon.toml"
+kill -HUP "$(<"$LAB_DIR/3/pid")"
+eventually sees ada user ada bob None
+sees ada name bert vit None
+eventually gpu_users ada 'ada bob'
+"#;
+    super::lab::run(&format!("{}\n{script}", include_str!("amounts.bash")));
+}
