@@ -225,7 +225,7 @@ impl Waiter {
         }
         if self.needs_set_aside && self.host_count > 1 {
             self.older_ready_count = hosts.iter().filter(|host| !self.set_aside.record_grant(**host)).count();
-            self.set_aside.choose(self.last_claim_at, self.host_count);
+            self.set_aside.choose(self.last_claim_at, self.host_count, self.attempt_by_host.len());
             self.has_failed_to_take |= !self.is_probing;
             self.is_probing = self.set_aside.has_answers();
         }
@@ -313,7 +313,7 @@ impl Waiter {
         let has_failed_to_take = std::mem::take(&mut self.has_failed_to_take);
         let are_enough_ready = self.is_probing && !has_failed_to_take && ready_count >= self.host_count;
         if self.needs_set_aside {
-            self.set_aside.choose(now, self.host_count);
+            self.set_aside.choose(now, self.host_count, self.attempt_by_host.len());
             self.is_probing = self.host_count > 1 && self.set_aside.has_answers() && !are_enough_ready;
         }
         if are_enough_ready {
@@ -405,6 +405,14 @@ mod tests {
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(50), Some(25)]).1, [1]);
         assert_eq!(refuse_all(&mut waiter, 120, &[Some(50)]).1, [1]);
         assert_eq!(refuse_all(&mut waiter, 121, &[Some(50)]).1, [0]);
+    }
+
+    #[test]
+    fn too_few_willing_hosts_set_nothing_aside() {
+        let mut waiter = waiter(WaitLimit::Forever).with_job(2, false);
+        assert_eq!(refuse_all(&mut waiter, 0, &[Some(0), None]).1, [0]);
+        assert_eq!(refuse_all(&mut waiter, 10, &[Some(0), None]).1, [0_u64; 0]);
+        assert_eq!(refuse_all(&mut waiter, 11, &[Some(0), Some(25)]).1, [0, 1]);
     }
 
     #[test]

@@ -82,8 +82,11 @@ impl ReservationLedger {
             return (ClaimAnswer::Given(self.grant(now, request, index, allotment.kept)), AnswerDetails::default());
         }
         let ahead = self.count_ahead(request, index);
+        if let Some(index) = index {
+            let entry = &mut self.queue.entries[index];
+            (entry.is_notified, entry.ready_since) = (can_serve, can_serve.then(|| entry.ready_since.unwrap_or(now)));
+        }
         if can_serve {
-            index.into_iter().for_each(|index| self.queue.entries[index].is_notified = true);
             let details = AnswerDetails { reason: Some(WaitReason::Resources), shortfall: Some(0) };
             return (ClaimAnswer::NotNow(ahead as u32), details);
         }
@@ -139,7 +142,7 @@ impl ReservationLedger {
     fn grant(&mut self, now: Timestamp, request: &Request, index: Option<usize>, part: Pool) -> u32 {
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
-            (entry.is_active, entry.was_granted) = (false, true);
+            (entry.is_active, entry.was_granted, entry.ready_since) = (false, true, None);
         }
         let lifetime = match (request.demand.has_gpus() || request.demand.has_amounts(), expects_holder(request.number))
         {

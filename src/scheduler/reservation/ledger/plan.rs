@@ -3,12 +3,17 @@
 //! A request that fits keeps its part from later ones until its waiter asks again. A request that does not fit keeps
 //! nothing, unless its waiter has chosen this host for setting aside.
 
+use std::time::Duration;
+
 use super::ReservationLedger;
 use super::request::{ALL_GPUS_MASK, Demand, Request};
 use super::usage::Holdings;
 use crate::model::job::WaitReason;
 use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, Timestamp};
+
+/// A probe that fits keeps its part for this long, so that its waiter can choose this host for setting aside.
+const OFFER_LIFETIME: Duration = Duration::from_secs(5);
 
 /// Resources that are free, or a part of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,6 +102,10 @@ impl ReservationLedger {
         for index in order {
             let entry = &self.queue.entries[index];
             let mut allotment = self.allot(now, &plan, &entry.request);
+            let has_offer_lapsed = entry.ready_since.is_some_and(|since| now.since(since) > OFFER_LIFETIME);
+            if allotment.is_set_aside && !entry.request.intent.set_aside && has_offer_lapsed {
+                (allotment.kept, allotment.is_set_aside) = (Pool::default(), false);
+            }
             // An earlier placeholder may have become eligible at the same moment, so it gets to ask first.
             if oldest_placeholder_claim.is_some_and(|heard| heard < entry.eligible_since) {
                 allotment.obstacle.get_or_insert(WaitReason::EarlierJobs);
@@ -125,7 +134,6 @@ impl ReservationLedger {
             })
         });
         let can_start = obstacle.is_none() && !request.intent.is_probe;
-        // A probe that fits is kept even here, for the moment that its waiter needs to choose this host.
         let is_wanted = request.intent.set_aside || obstacle.is_none();
         let keeps = can_start || is_wanted && self.may_set_aside_for(now, request);
         let kept = if keeps { offered.part_for(demand) } else { Pool::default() };

@@ -29,6 +29,8 @@ pub(super) struct QueueEntry {
     pub was_granted: bool,
     /// Since its last claim, the waiter has been told that it can be served.
     pub is_notified: bool,
+    /// Since when its probes have been told that this host is ready.
+    pub ready_since: Option<Timestamp>,
     /// How long resources have been idle for it.
     pub set_aside_time: Duration,
     /// How long it has asked for setting aside while there was nothing to set aside.
@@ -78,6 +80,7 @@ impl Queue {
             is_active: true,
             was_granted: false,
             is_notified: false,
+            ready_since: None,
             set_aside_time: Duration::ZERO,
             fruitless_time: Duration::ZERO,
         });

@@ -1,15 +1,21 @@
 //! Chooses the hosts that set resources aside for a large request.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::SET_ASIDE_SILENCE_MAX;
 use crate::model::job::{AnswerDetails, WaitReason};
 use crate::model::{NodeId, Timestamp};
 
+/// If too few hosts are willing for this long, the others would idle in vain, and reach their time limits one after another.
+const SHORTAGE_DURATION_MAX: Duration = Duration::from_secs(10);
+
 /// What the hosts that answer with details have said, and which of them are chosen.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SetAsideChoice {
     hosts: BTreeMap<NodeId, Outlook>,
+    /// Since when too few hosts have been willing.
+    shortage_since: Option<Timestamp>,
     /// A chosen host that has reached its time limit, until the user is told.
     pub expired_host: Option<NodeId>,
 }
@@ -59,8 +65,10 @@ impl SetAsideChoice {
         }
     }
 
-    /// Chooses `count` hosts. A choice is kept, unless another host is ready. A host that has expired is tried last.
-    pub fn choose(&mut self, now: Timestamp, count: usize) {
+    /// Chooses `count` of the `asked_count` hosts. A choice is kept, unless another host is ready. A host that has expired is
+    /// tried last.
+    pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
+        let older_count = asked_count.saturating_sub(self.hosts.len());
         let mut candidates = Vec::new();
         for (host, outlook) in &mut self.hosts {
             let was_chosen = std::mem::take(&mut outlook.is_chosen);
@@ -69,6 +77,11 @@ impl SetAsideChoice {
             if let Some(shortfall) = outlook.details.shortfall.filter(|_| is_current) {
                 candidates.push(((shortfall > 0, !was_chosen, outlook.expiry_count, shortfall, *host), outlook));
             }
+        }
+        let is_short = candidates.len() + older_count < count;
+        self.shortage_since = is_short.then(|| self.shortage_since.unwrap_or(now));
+        if self.shortage_since.is_some_and(|since| now.since(since) >= SHORTAGE_DURATION_MAX) {
+            return;
         }
         candidates.sort_unstable_by_key(|(key, _)| *key);
         candidates.into_iter().take(count).for_each(|(_, outlook)| outlook.is_chosen = true);

@@ -87,6 +87,15 @@ fn probe_is_answered_without_a_grant() {
 }
 
 #[test]
+fn probe_keeps_a_gpu_briefly_unless_chosen() {
+    let mut ledger = ledger_with_free_gpus(1);
+    for (second, is_released) in [(0, false), (5, false), (6, true)] {
+        two_host_probe("bob", 1).ask(&mut ledger, second);
+        assert_eq!(job("ada", 2, 1).start(&mut ledger, second), is_released);
+    }
+}
+
+#[test]
 fn returned_grant_stays_set_aside() {
     let mut ledger = ledger_with_free_gpus(1);
     let taking = job("bob", 1, 1).with(|details| details.hosts = 2);
