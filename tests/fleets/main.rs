@@ -28,6 +28,7 @@ mod placement;
 mod reachability;
 mod rejoining;
 mod relays;
+mod reservations;
 mod rng;
 mod steady_state;
 mod stress;

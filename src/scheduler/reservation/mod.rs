@@ -8,6 +8,4 @@ pub mod forwarder;
 pub mod ledger;
 pub mod local_queue;
 mod outbox;
-#[cfg(test)]
-mod simulation;
 pub mod waiter;

@@ -1,0 +1,354 @@
+//! Hosts with real reservation endpoints, the network between them, and virtual time.
+//!
+//! Between two events of the workload, waiters and holders only repeat themselves every second. Once nothing has changed for
+//! [`SETTLING_TIME`], the lab therefore skips ahead: jobs age, and the ledgers account for the time as if it had passed, but
+//! the protocol's clock stands still. Nothing is skipped during a fault, a login or an unclaimed grant. A GPU that is idle when
+//! a skip begins counts as idle throughout.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::time::Duration;
+
+use peermon::model::reservation::SubscriptionTopic;
+use peermon::model::{Message, NodeId, Timestamp};
+use peermon::scheduler::reservation::endpoint::ReservationEndpoint;
+use peermon::scheduler::reservation::ledger::RESTART_GRACE_PERIOD;
+use peermon::scheduler::reservation::local_queue::QueueTime;
+
+use super::job::Job;
+use super::scenario::{Arrivals, Length, MINUTE, Outcome, Scenario, StreamOutcome};
+use crate::rng::TestRng;
+
+/// The hosts without GPUs, on which users submit. They come after the GPU hosts.
+pub const LOGIN_HOSTS: usize = 2;
+
+/// Longer than a waiter needs to hear every host again. A free GPU gets more time, in case messages about it were lost.
+const SETTLING_TIME: Duration = Duration::from_secs(4);
+const FREE_GPU_EXTRA_TIME: Duration = Duration::from_secs(10);
+
+/// The ledgers' time limits take effect up to this much late.
+const SKIP_MAX: Duration = Duration::from_secs(1_800);
+
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
+const SENSOR_DELAY: Duration = Duration::from_millis(30);
+const RESTART_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Scheduled by the protocol's clock.
+pub enum Event {
+    Step(u32),
+    Deliver { from: usize, to: usize, message: Message },
+    Sample(usize),
+    StartDaemon(usize),
+    Deadline(usize),
+    Tick,
+}
+
+/// Scheduled by the lab's time, which includes what is skipped.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WorkloadEvent {
+    Submit(usize),
+    End(u32),
+    Fault,
+}
+
+#[derive(Default)]
+pub struct Host {
+    daemon: Option<ReservationEndpoint>,
+    deadline: Option<Timestamp>,
+    partitioned_until: Timestamp,
+    set_aside_gpus: u32,
+    /// GPUs with a running job, and those of them that the sensor sees as busy.
+    pub occupied_gpus: u32,
+    pub visibly_busy_gpus: u32,
+}
+
+pub struct Lab {
+    pub scenario: Scenario,
+    pub rng: TestRng,
+    pub now: Timestamp,
+    pub hosts: Vec<Host>,
+    pub outcome: Outcome,
+    jobs: BTreeMap<u32, Job>,
+    live_processes: BTreeSet<u32>,
+    counter: u64,
+    last_job: u32,
+    events: BTreeMap<(Timestamp, u64), Event>,
+    agenda: BinaryHeap<Reverse<(Duration, WorkloadEvent)>>,
+    skipped: Duration,
+    unsettled_until: Timestamp,
+    measured_until: Duration,
+}
+
+pub fn node(host: usize) -> NodeId {
+    NodeId::from_u64(host as u64)
+}
+
+impl Lab {
+    /// Panics if a GPU is booked twice, or a reservation or claim is left after all jobs have been killed.
+    pub fn run(scenario: &Scenario, seed: u64) -> Outcome {
+        let mut lab = Self::new(scenario, seed);
+        while lab.time() < scenario.duration {
+            lab.advance();
+        }
+        let outcome = lab.finish_measuring();
+        lab.agenda.clear();
+        lab.jobs.clear();
+        lab.live_processes.clear();
+        let end = lab.now.after(scenario.partition_max + 5 * MINUTE);
+        lab.unsettled_until = end;
+        while lab.now < end {
+            lab.advance();
+        }
+        let mut daemons = lab.hosts.iter().map(|host| host.daemon.as_ref().unwrap());
+        assert!(daemons.all(|daemon| daemon.next_tick_deadline().is_none()), "seed {seed}: something has leaked");
+        outcome
+    }
+
+    fn new(scenario: &Scenario, seed: u64) -> Self {
+        let host_count = scenario.gpu_hosts + LOGIN_HOSTS;
+        let mut lab = Self {
+            scenario: scenario.clone(),
+            rng: TestRng::new(seed),
+            now: Timestamp::ZERO,
+            hosts: (0..host_count).map(|_| Host::default()).collect(),
+            outcome: Outcome {
+                streams: vec![StreamOutcome::default(); scenario.streams.len()],
+                set_aside_time: vec![0.0; scenario.gpu_hosts],
+                ..Outcome::default()
+            },
+            jobs: BTreeMap::new(),
+            live_processes: BTreeSet::new(),
+            counter: 0,
+            last_job: 0,
+            events: BTreeMap::new(),
+            agenda: BinaryHeap::new(),
+            skipped: Duration::ZERO,
+            unsettled_until: Timestamp::ZERO,
+            measured_until: Duration::ZERO,
+        };
+        for event in (0..host_count).map(Event::StartDaemon).chain([Event::Tick]) {
+            lab.schedule(Duration::ZERO, event);
+        }
+        for (index, stream) in scenario.streams.iter().enumerate() {
+            match stream.arrivals {
+                Arrivals::Backlog(count) => (0..count).for_each(|_| {
+                    lab.plan(Length::Between(MINUTE, 2 * MINUTE), WorkloadEvent::Submit(index));
+                }),
+                Arrivals::Every(mean) => lab.plan(Length::Exponential(mean), WorkloadEvent::Submit(index)),
+                Arrivals::Once(time) => lab.plan(Length::Between(time, time), WorkloadEvent::Submit(index)),
+            }
+        }
+        lab.plan(Length::Exponential(scenario.fault_interval), WorkloadEvent::Fault);
+        lab
+    }
+
+    pub fn time(&self) -> Duration {
+        self.now.since(Timestamp::ZERO) + self.skipped
+    }
+
+    pub fn queue_time(&self) -> QueueTime {
+        QueueTime { now: self.now, unix_micros: self.time().as_micros() as u64 }
+    }
+
+    pub fn all_gpus(&self) -> u32 {
+        (1 << self.scenario.gpus_per_host) - 1
+    }
+
+    pub fn is_reachable(&self, from: usize, to: usize) -> bool {
+        self.hosts[from].partitioned_until.max(self.hosts[to].partitioned_until) <= self.now
+    }
+
+    /// Prevents skipping for `duration`, and until the consequences have settled.
+    pub fn note_change(&mut self, duration: Duration) {
+        self.unsettled_until = self.unsettled_until.max(self.now.after(duration + SETTLING_TIME));
+    }
+
+    pub fn schedule(&mut self, delay: Duration, event: Event) {
+        self.counter += 1;
+        self.events.insert((self.now.after(delay), self.counter), event);
+    }
+
+    pub fn plan(&mut self, delay: Length, event: WorkloadEvent) {
+        let uniform = (self.rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64;
+        let delay = match delay {
+            Length::Exponential(mean) => mean.mul_f64(-(1.0 - uniform).ln()),
+            Length::Between(shortest, longest) => shortest + (longest - shortest).mul_f64(uniform),
+        };
+        self.agenda.push(Reverse((self.time() + Duration::from_micros(delay.as_micros() as u64), event)));
+    }
+
+    pub fn submit(&mut self, stream: usize) {
+        self.last_job += 1;
+        self.jobs.insert(self.last_job, Job::new(self, self.last_job, stream));
+        self.live_processes.insert(self.last_job);
+        self.schedule(Duration::ZERO, Event::Step(self.last_job));
+    }
+
+    /// Calls the daemon of `host`, if it is running, and carries out its output.
+    pub fn with_daemon<T>(&mut self, host: usize, call: impl FnOnce(&mut ReservationEndpoint) -> T) -> Option<T> {
+        let daemon = self.hosts[host].daemon.as_mut()?;
+        let result = call(daemon);
+        let (messages, topics) = (daemon.take_outgoing_messages(self.now, node(host)), daemon.take_events());
+        let (deadline, set_aside_gpus) = (daemon.next_tick_deadline(), daemon.ledger.set_aside_gpus());
+        if let Some(deadline) = deadline.filter(|new| self.hosts[host].deadline.is_none_or(|old| *new < old)) {
+            self.hosts[host].deadline = Some(deadline);
+            self.schedule(deadline.since(self.now), Event::Deadline(host));
+        }
+        if std::mem::replace(&mut self.hosts[host].set_aside_gpus, set_aside_gpus) != set_aside_gpus {
+            self.note_change(Duration::ZERO);
+        }
+        for (to, message) in messages {
+            self.send(host, to.as_u64() as usize, message);
+        }
+        for topic in topics {
+            match topic {
+                SubscriptionTopic::Sample => self.schedule(SENSOR_DELAY, Event::Sample(host)),
+                SubscriptionTopic::Waiter(job) => self.wake(job),
+                SubscriptionTopic::Queue(token) => self.wake(token.0 as u32),
+            }
+        }
+        Some(result)
+    }
+
+    fn wake(&mut self, number: u32) {
+        if self.jobs.get_mut(&number).is_some_and(|job| job.wake(self.now)) {
+            self.schedule(Duration::ZERO, Event::Step(number));
+        }
+    }
+
+    fn send(&mut self, from: usize, to: usize, message: Message) {
+        if self.is_reachable(from, to) && self.rng.below(100) >= self.scenario.loss_percent {
+            let millis = if self.rng.below(50) == 0 { self.rng.below(900) } else { 1 };
+            self.schedule(Duration::from_millis(millis as u64), Event::Deliver { from, to, message });
+        }
+    }
+
+    fn advance(&mut self) {
+        let ((now, _), event) = self.events.pop_first().unwrap();
+        self.now = now;
+        match event {
+            Event::Step(number) if self.jobs.get(&number).is_some_and(|job| job.deadline == now) => {
+                let mut job = self.jobs.remove(&number).unwrap();
+                if let Some(delay) = job.step(self) {
+                    job.deadline = now.after(delay);
+                    self.jobs.insert(number, job);
+                    self.schedule(delay, Event::Step(number));
+                } else {
+                    self.live_processes.remove(&number);
+                }
+            }
+            Event::Step(_) => {}
+            Event::Deliver { from, to, message } => {
+                let reply = self.with_daemon(to, |daemon| daemon.receive_message(now, node(from), &message));
+                reply.flatten().into_iter().for_each(|reply| self.send(to, from, reply));
+            }
+            Event::Sample(host) => {
+                let gpus = if host < self.scenario.gpu_hosts { self.all_gpus() } else { 0 };
+                let idle = gpus & !self.hosts[host].visibly_busy_gpus;
+                self.with_daemon(host, |daemon| daemon.ledger.record_gpu_sample(now, (gpus, idle)));
+            }
+            Event::StartDaemon(host) => {
+                self.hosts[host].daemon = Some(ReservationEndpoint::new(now));
+                self.schedule(SENSOR_DELAY, Event::Sample(host));
+                self.note_change(RESTART_GRACE_PERIOD);
+                // Sleeping clients notice that their subscription has closed.
+                let sleepers = self.jobs.iter().filter(|(_, job)| job.origin == host).map(|(number, _)| *number);
+                sleepers.collect::<Vec<_>>().into_iter().for_each(|number| self.wake(number));
+            }
+            Event::Deadline(host) if self.hosts[host].deadline.is_some_and(|deadline| deadline <= now) => {
+                self.hosts[host].deadline = None;
+                self.run_timer(host, |daemon, is_alive| daemon.tick(now, is_alive));
+            }
+            Event::Deadline(_) => {}
+            Event::Tick => {
+                let time = self.queue_time();
+                for host in self.scenario.gpu_hosts..self.hosts.len() {
+                    self.run_timer(host, |daemon, is_alive| daemon.queue.tick(time, is_alive));
+                }
+                self.measure();
+                self.skip_if_quiet();
+                self.run_agenda();
+                self.schedule(TICK_INTERVAL, Event::Tick);
+            }
+        }
+    }
+
+    fn run_timer(&mut self, host: usize, tick: impl FnOnce(&mut ReservationEndpoint, &dyn Fn(u32) -> bool)) {
+        let live_processes = std::mem::take(&mut self.live_processes);
+        self.with_daemon(host, |daemon| tick(daemon, &|pid| live_processes.contains(&pid)));
+        self.live_processes = live_processes;
+    }
+
+    fn skip_if_quiet(&mut self) {
+        let has_unclaimed_grant = |host: &Host| {
+            host.daemon.as_ref().is_none_or(|daemon| daemon.ledger.granted_gpus().0 != host.occupied_gpus)
+        };
+        let is_used = |host: &Host| host.occupied_gpus | host.set_aside_gpus == self.all_gpus();
+        let are_all_used = self.hosts[..self.scenario.gpu_hosts].iter().all(is_used);
+        let settled_at = self.unsettled_until.after(if are_all_used { Duration::ZERO } else { FREE_GPU_EXTRA_TIME });
+        if self.now < settled_at || self.hosts.iter().any(has_unclaimed_grant) {
+            return;
+        }
+        let next = self.agenda.peek().map_or(Duration::MAX, |Reverse((time, _))| *time).min(self.scenario.duration);
+        let duration = next.saturating_sub(self.time()).min(SKIP_MAX);
+        self.skipped += duration;
+        self.measure();
+        for host in 0..self.scenario.gpu_hosts {
+            self.with_daemon(host, |daemon| daemon.ledger.skip_quiet_time(duration));
+        }
+        self.note_change(Duration::ZERO);
+    }
+
+    fn run_agenda(&mut self) {
+        while let Some(Reverse((_, event))) = self.agenda.peek().copied().filter(|next| next.0.0 <= self.time()) {
+            self.agenda.pop();
+            self.note_change(Duration::ZERO);
+            match event {
+                WorkloadEvent::Submit(stream) => {
+                    self.submit(stream);
+                    if let Arrivals::Every(mean) = self.scenario.streams[stream].arrivals {
+                        self.plan(Length::Exponential(mean), event);
+                    }
+                }
+                WorkloadEvent::End(number) => {
+                    self.jobs.remove(&number).unwrap().end(self);
+                    self.live_processes.remove(&number);
+                }
+                WorkloadEvent::Fault => {
+                    self.inject_fault();
+                    self.plan(Length::Exponential(self.scenario.fault_interval), event);
+                }
+            }
+        }
+    }
+
+    fn inject_fault(&mut self) {
+        let host = self.rng.below(self.hosts.len());
+        if self.rng.below(2) == 0 {
+            let duration = self.rng.duration_below(self.scenario.partition_max);
+            self.hosts[host].partitioned_until = self.now.after(duration);
+            self.outcome.partitions += 1;
+            self.note_change(duration);
+        } else if self.hosts[host].daemon.take().is_some() {
+            let duration = self.rng.duration_below(RESTART_TIME_MAX);
+            self.schedule(duration, Event::StartDaemon(host));
+            self.outcome.restarts += 1;
+        }
+    }
+
+    fn measure(&mut self) {
+        let time = self.time();
+        let part = (time - std::mem::replace(&mut self.measured_until, time)).div_duration_f64(self.scenario.duration);
+        let gpu_count = self.scenario.gpu_hosts as f64 * f64::from(self.scenario.gpus_per_host);
+        for (host, set_aside_time) in self.hosts.iter().zip(&mut self.outcome.set_aside_time) {
+            self.outcome.busy += part * f64::from(host.occupied_gpus.count_ones()) / gpu_count;
+            *set_aside_time += if host.set_aside_gpus == 0 { 0.0 } else { part };
+        }
+    }
+
+    fn finish_measuring(&mut self) -> Outcome {
+        let (time, mut outcome) = (self.time(), self.outcome.clone());
+        self.jobs.values().for_each(|job| job.account(time, &mut outcome));
+        outcome
+    }
+}

@@ -1,0 +1,187 @@
+//! Fair sharing of 16 GPUs over weeks, with real waiters, queues, forwarders and ledgers. `--nocapture` prints the figures, and
+//! `PEERMON_SEED` selects another run.
+
+mod job;
+mod lab;
+mod scenario;
+
+use std::time::Duration;
+
+use lab::Lab;
+use scenario::{Arrivals, DAY, HOUR, Length, MINUTE, Outcome, Policy, Scenario, Stream};
+
+/// The positions of the streams in [`shared_lab`], and of the one that [`with_large_requests`] adds.
+const HEAVY: usize = 0;
+const MODERATE: usize = 1;
+const LIGHT: usize = 2;
+const LARGE: usize = 3;
+
+/// As GPUs per host and hosts.
+const FOUR_GPUS: (u8, u16) = (4, 1);
+const TWO_HOSTS: (u8, u16) = (1, 2);
+
+/// Two users keep 100 and 20 jobs queued, and a third wants one GPU six times a day.
+fn shared_lab(gpu_hosts: usize, gpus_per_host: u8, days: u32) -> Scenario {
+    Scenario {
+        gpu_hosts,
+        gpus_per_host,
+        duration: days * DAY,
+        streams: vec![
+            Stream::new(1, Arrivals::Backlog(100)),
+            Stream::new(2, Arrivals::Backlog(20)),
+            Stream::new(3, Arrivals::Every(4 * HOUR)),
+        ],
+        loss_percent: 10,
+        fault_interval: 6 * HOUR,
+        partition_max: 3 * MINUTE,
+        has_unreliable_clients: false,
+        policy: Policy::Complete,
+    }
+}
+
+fn with_large_requests(mut scenario: Scenario, (gpus, hosts): (u8, u16)) -> Scenario {
+    scenario.streams.push(Stream { gpus, hosts, ..Stream::new(4, Arrivals::Every(12 * HOUR)) });
+    scenario
+}
+
+fn run(name: &str, scenario: &Scenario) -> Outcome {
+    let seed = std::env::var("PEERMON_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let outcome = Lab::run(scenario, seed);
+    let hours = |duration: Duration| duration.div_duration_f64(HOUR).min(f64::from(u16::MAX));
+    println!(
+        "{name}, seed {seed}: {:.1} % busy, {} partitions, {} restarts, time with GPUs set aside {:.2?}",
+        100.0 * outcome.busy,
+        outcome.partitions,
+        outcome.restarts,
+        outcome.set_aside_time
+    );
+    for (index, stream) in outcome.streams.iter().enumerate() {
+        println!(
+            "  stream {index}: {} started, {} waiting, {:.0} GPU-hours, median wait {:.2} h, longest {:.2} h",
+            stream.waits.len(),
+            stream.unfinished_waits.len(),
+            stream.gpu_hours,
+            hours(stream.median_wait()),
+            hours(stream.longest_wait())
+        );
+    }
+    assert!(outcome.partitions > 0 && outcome.restarts > 0, "{name} had too few faults");
+    outcome
+}
+
+fn light_user_waits_briefly(outcome: &Outcome) -> bool {
+    outcome.streams[LIGHT].median_wait() < 15 * MINUTE
+}
+
+fn sweeps_share_evenly(outcome: &Outcome) -> bool {
+    let (heavy, moderate) = (outcome.streams[HEAVY].gpu_hours, outcome.streams[MODERATE].gpu_hours);
+    (0.45..=0.55).contains(&(heavy / (heavy + moderate)))
+}
+
+fn large_requests_start_soon(outcome: &Outcome) -> bool {
+    outcome.streams[LARGE].median_wait() <= 6 * HOUR
+}
+
+#[track_caller]
+fn assert_fair_and_busy(outcome: &Outcome) {
+    assert!(light_user_waits_briefly(outcome));
+    assert!(sweeps_share_evenly(outcome));
+    assert!(outcome.busy >= 0.9);
+}
+
+#[test]
+fn four_hosts_are_shared_fairly() {
+    assert_fair_and_busy(&run("4 x 4", &shared_lab(4, 4, 14)));
+}
+
+#[test]
+fn sixteen_hosts_are_shared_fairly() {
+    assert_fair_and_busy(&run("16 x 1", &shared_lab(16, 1, 14)));
+}
+
+#[test]
+fn arrival_order_fails_the_fairness_checks() {
+    for (hosts, gpus) in [(4, 4), (16, 1)] {
+        let scenario = Scenario { policy: Policy::ArrivalOrder, ..shared_lab(hosts, gpus, 4) };
+        let outcome = run(&format!("{hosts} x {gpus} in arrival order"), &scenario);
+        assert!(!light_user_waits_briefly(&outcome) && !sweeps_share_evenly(&outcome));
+    }
+}
+
+#[test]
+fn large_requests_start_within_six_hours() {
+    for size in [FOUR_GPUS, TWO_HOSTS] {
+        let outcome = run(&format!("large {size:?}"), &with_large_requests(shared_lab(4, 4, 21), size));
+        assert!(large_requests_start_soon(&outcome));
+        assert_fair_and_busy(&outcome);
+    }
+}
+
+#[test]
+fn large_requests_starve_without_setting_aside() {
+    for size in [FOUR_GPUS, TWO_HOSTS] {
+        let scenario = Scenario { policy: Policy::NoSettingAside, ..with_large_requests(shared_lab(4, 4, 5), size) };
+        assert!(!large_requests_start_soon(&run(&format!("large {size:?} without setting aside"), &scenario)));
+    }
+}
+
+#[test]
+fn large_requests_start_among_two_day_jobs() {
+    for size in [FOUR_GPUS, TWO_HOSTS] {
+        let mut scenario = with_large_requests(Scenario { fault_interval: DAY, ..shared_lab(4, 4, 30) }, size);
+        for stream in &mut scenario.streams[..LIGHT] {
+            stream.length = Length::Between(47 * HOUR, 49 * HOUR);
+        }
+        let large = &run(&format!("large {size:?} among 48-hour jobs"), &scenario).streams[LARGE];
+        assert!(large.waits.len() >= 40 && large.longest_wait() < 10 * DAY);
+    }
+}
+
+#[test]
+fn month_long_job_idles_its_host_half_the_time() {
+    let four_gpus = |user| Stream { gpus: 4, ..Stream::new(user, Arrivals::Once(HOUR)) };
+    let streams = vec![
+        Stream { length: Length::Between(31 * DAY, 31 * DAY), ..Stream::new(1, Arrivals::Once(Duration::ZERO)) },
+        Stream::new(2, Arrivals::Backlog(20)),
+        four_gpus(3),
+        four_gpus(4),
+    ];
+    // A restart forgets the limit, so restarts must be rare for it to grow.
+    let outcome = run("month-long job", &Scenario { streams, fault_interval: 3 * DAY, ..shared_lab(1, 4, 30) });
+    assert!((0.25..=0.55).contains(&outcome.set_aside_time[0]));
+    assert!(outcome.streams[1].gpu_hours >= 0.45 * 3.0 * 30.0 * 24.0);
+}
+
+#[test]
+fn competing_multi_host_requests_never_deadlock() {
+    let wide = |user, gpus, hosts| Stream { gpus, hosts, ..Stream::new(user, Arrivals::Backlog(4)) };
+    let streams = vec![wide(1, 4, 3), wide(2, 4, 2), wide(3, 3, 4), Stream::new(4, Arrivals::Backlog(20))];
+    let outcome = run("competing multi-host requests", &Scenario { streams, ..shared_lab(4, 4, 10) });
+    for stream in &outcome.streams {
+        assert!(stream.waits.len() >= 15 && stream.longest_wait() < 6 * DAY);
+    }
+}
+
+/// Jobs of a second and a fault every 45 s, so that faults hit every step of starting.
+#[test]
+fn frequent_faults_never_double_book_a_gpu() {
+    let short = |user, gpus, hosts| Stream {
+        gpus,
+        hosts,
+        length: Length::Exponential(Duration::from_secs(1)),
+        ..Stream::new(user, Arrivals::Backlog(4))
+    };
+    let older = Stream { is_older: true, ..short(6, 1, 1) };
+    let scenario = Scenario {
+        duration: HOUR,
+        streams: vec![short(1, 1, 1), short(2, 2, 1), short(3, 4, 1), short(4, 8, 1), short(5, 2, 2), older],
+        fault_interval: Duration::from_secs(45),
+        partition_max: Duration::from_secs(20),
+        has_unreliable_clients: true,
+        ..shared_lab(3, 8, 0)
+    };
+    let outcome = run("frequent faults", &scenario);
+    assert!(outcome.streams.iter().map(|stream| stream.waits.len()).sum::<usize>() > 10_000);
+    assert!(outcome.streams.iter().all(|stream| stream.waits.len() > 200 && stream.longest_wait() < 20 * MINUTE));
+    assert!(outcome.killed_waiters > 100 && outcome.lost_grants > 0 && outcome.restarts > 20);
+}
