@@ -179,8 +179,8 @@ impl ReservationLedger {
     /// Accounts for the time since the last change, and expires grants and silent waiters.
     fn advance(&mut self, now: Timestamp) {
         if self.updated_at < now {
-            self.account_for(now.since(self.updated_at));
-            self.updated_at = now;
+            let elapsed = now.since(std::mem::replace(&mut self.updated_at, now));
+            self.account_for(elapsed);
             self.queue.expire(now);
         }
         self.end_grants(now, |grant| grant.has_expired(now));
@@ -204,6 +204,11 @@ impl ReservationLedger {
         self.set_aside_limit.advance(elapsed, beneficiary);
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
+            if allotment.is_set_aside && entry.request.user.name().is_none() {
+                let gpu_seconds = f64::from(allotment.kept.devices.count_ones()) * elapsed.as_secs_f64();
+                entry.charged_gpu_seconds += gpu_seconds;
+                self.credits.charge(self.updated_at, &entry.request.user, gpu_seconds);
+            }
             let is_fruitless = entry.request.intent.set_aside && !allotment.is_set_aside;
             entry.fruitless_time = if is_fruitless { entry.fruitless_time + elapsed } else { Duration::ZERO };
             if self.set_aside_limit.is_paused() {

@@ -171,7 +171,7 @@ fn frequent_faults_never_double_book_a_gpu() {
         length: Length::Exponential(Duration::from_secs(1)),
         ..Stream::new(user, Arrivals::Backlog(4))
     };
-    let older = Stream { is_older: true, ..short(6, 1, 1) };
+    let older = Stream { is_older: true, ..short(6, 4, 1) };
     let scenario = Scenario {
         duration: HOUR,
         streams: vec![short(1, 1, 1), short(2, 2, 1), short(3, 4, 1), short(4, 8, 1), short(5, 2, 2), older],

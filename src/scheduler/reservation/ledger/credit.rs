@@ -1,4 +1,5 @@
-//! A token bucket per user, which limits the time that GPUs are granted and never used.
+//! A token bucket per user, which limits the time that GPUs are granted and never used, or set aside
+//! for older clients.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,7 @@ impl GpuTimeCredits {
         self.balance(now, user) <= 0.0
     }
 
+    /// A negative amount is a refund.
     pub fn charge(&mut self, now: Timestamp, user: &User, gpu_seconds: f64) {
         let balance = (self.balance(now, user) - gpu_seconds).max(BALANCE_MIN_GPU_SECONDS);
         self.0.insert(user.clone(), (balance, now));

@@ -225,8 +225,11 @@ impl ReservationLedger {
         holder.job = job.or(holder.job.take());
         grant.expires_at = now.after(LEASE_DURATION);
         let is_served = |entry: &mut QueueEntry| is_arrival && entry.request.number == grant.request;
-        for entry in self.queue.entries.extract_if(.., is_served).filter(|entry| !entry.set_aside_time.is_zero()) {
-            self.set_aside_limit.record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);
+        for entry in self.queue.entries.extract_if(.., is_served) {
+            self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);
+            if !entry.set_aside_time.is_zero() {
+                self.set_aside_limit.record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);
+            }
         }
         let idle_seconds = grant.gpu_idle_seconds(self.measured.gpus_sampled_at).unwrap_or(0);
         HoldReservationAnswer::Held { devices: grant.gpu_mask(), idle_seconds }

@@ -33,6 +33,8 @@ pub(super) struct QueueEntry {
     pub ready_since: Option<Timestamp>,
     /// How long resources have been idle for it.
     pub set_aside_time: Duration,
+    /// The credit that an anonymous user has paid for that. It is refunded when a holder arrives.
+    pub charged_gpu_seconds: f64,
     /// How long it has asked for setting aside while there was nothing to set aside.
     pub fruitless_time: Duration,
 }
@@ -82,6 +84,7 @@ impl Queue {
             is_notified: false,
             ready_since: None,
             set_aside_time: Duration::ZERO,
+            charged_gpu_seconds: 0.0,
             fruitless_time: Duration::ZERO,
         });
         Some(self.entries.len() - 1)
@@ -90,7 +93,8 @@ impl Queue {
     pub fn expire(&mut self, now: Timestamp) {
         self.entries.retain_mut(|entry| {
             let silence = now.since(entry.last_heard);
-            let timeout = if entry.request.intent.set_aside { SET_ASIDE_SILENCE_MAX } else { INACTIVITY_TIMEOUT };
+            let has_chosen_host = entry.request.intent.set_aside && entry.request.user.name().is_some();
+            let timeout = if has_chosen_host { SET_ASIDE_SILENCE_MAX } else { INACTIVITY_TIMEOUT };
             entry.is_active &= silence <= timeout;
             silence <= POSITION_LIFETIME
         });

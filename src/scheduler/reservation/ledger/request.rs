@@ -78,7 +78,8 @@ impl Request {
             user: User::Anonymous(requester),
             demand: Demand { fitting: claim.fitting, count: claim.count, ..Demand::default() },
             is_placeholder: claim.fitting == 0,
-            intent: ClaimIntent::default(),
+            // An older client cannot choose a host. Its credit limits what it keeps idle on each.
+            intent: ClaimIntent { set_aside: claim.waits && claim.count > 1, is_probe: false },
             time_limit_seconds: None,
             submitted_unix_micros: None,
             multi_host_rank: None,

@@ -181,6 +181,20 @@ fn impossible_request_does_not_block_others() {
 }
 
 #[test]
+fn small_gpu_requests_do_not_overtake_a_large_one() {
+    let mut ledger = ledger_with_free_gpus(0b0011);
+    assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
+    assert_eq!(ledger.submit_claim(1, 2, queued_claim(2, 1)), NotNow(1));
+    assert_eq!(ledger.submit_claim(1, 3, claim(3, 1)), NotNow(2));
+    ledger.measured.idle_gpus = 0b0111;
+    assert_eq!(ledger.submit_claim(3, 2, queued_claim(2, 1)), NotNow(1));
+    assert_eq!(ledger.submit_claim(3, 1, queued_claim(1, 3)), Given(0b0111));
+    ledger.measured.idle_gpus = 0b1000;
+    assert_eq!(ledger.submit_claim(5, 3, claim(3, 1)), NotNow(1));
+    assert_eq!(ledger.submit_claim(6, 2, queued_claim(2, 1)), Given(0b1000));
+}
+
+#[test]
 fn inactive_request_is_skipped_but_keeps_queue_position() {
     let mut ledger = ledger_with_free_gpus(0b0001);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
@@ -262,6 +276,28 @@ fn gpu_idle_time_is_measured_up_to_the_last_sample() {
     assert_eq!(ledger.attach_holder(500, 1, 1), HoldReservationAnswer::Held { devices: 1, idle_seconds: 20 });
 }
 
+/// For an older client, GPUs are set aside only while its host has credit, which three GPUs use up in about 11 minutes.
+#[test]
+fn long_waiting_request_keeps_its_queue_priority() {
+    let mut ledger = ledger_with_free_gpus(0b0111);
+    for second in 0..7_200 {
+        assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
+        assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
+        let one_gpu_claim = claim(3, 1);
+        if let Given(_) = ledger.submit_claim(second, 3, one_gpu_claim) {
+            assert!(second > 1_200, "a small job overtook after {second} s");
+            let is_exhausted =
+                |host| ledger.credits.is_exhausted(at_seconds(second), &User::Anonymous(NodeId::from_u64(host)));
+            assert!(is_exhausted(1) && is_exhausted(2), "a small job overtook a waiter that has credit");
+            ledger.submit_claim(second, 3, one_gpu_claim.cancellation());
+        }
+    }
+    ledger.measured.idle_gpus = 0b1111;
+    assert_eq!(ledger.submit_claim(7_200, 3, claim(3, 1)), NotNow(2));
+    assert_eq!(ledger.submit_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
+    assert_eq!(ledger.submit_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
+}
+
 #[test]
 fn unused_reservation_is_charged_to_the_requester() {
     let mut ledger = ledger_with_free_gpus(0b1111);
@@ -270,9 +306,10 @@ fn unused_reservation_is_charged_to_the_requester() {
         ledger.submit_claim(round * 29 + 29, 1, claim(round, 4).cancellation());
     }
     ledger.measured.idle_gpus = 0b0111;
-    assert_eq!(ledger.submit_claim(580, 2, claim(31, 1)), Given(0b001));
+    assert_eq!(ledger.submit_claim(580, 1, queued_claim(30, 4)), NotNow(0));
+    assert_eq!(ledger.submit_claim(580, 2, claim(31, 1)), Given(0b001), "nothing is set aside");
     assert_eq!(ledger.submit_claim(580, 1, job_claim(1)), Given(0b010));
-    assert_eq!(ledger.submit_claim(580, 1, claim(32, 1)), NotNow(0), "one unclaimed grant at a time");
+    assert_eq!(ledger.submit_claim(580, 1, claim(32, 1)), NotNow(1), "one unclaimed grant at a time");
     ledger.attach_holder(580, 1, 0);
     assert_eq!(ledger.submit_claim(580, 1, claim(32, 1)), Given(0b100));
 }
