@@ -9,6 +9,7 @@ mod job_commands;
 pub mod lab;
 mod listing;
 mod outages;
+mod queue;
 mod ranks;
 mod reservations;
 mod reuse;

@@ -2,6 +2,8 @@
 
 /// `./job NAME` records its start and locks its GPUs until its entry in `running` is removed.
 const HELPERS: &str = r#"
+mkdir -p "$LAB_DIR"
+
 start_gpu_lab() {
     start_lab "$@"
     chmod 777 .

@@ -56,12 +56,14 @@ rm ~/.bashrc
 kill "$(</tmp/lab/5/sshd)"
 exits 125 'node5 does not accept ssh' peermon run -n 3 --gpu 1 --wait 5 -- touch started
 same "$(peermon run -n 2 --gpu 1 --wait 30 -- hostname | sort)" $'node3: node3\nnode4: node4'
-# A request that waits for its second host does not block the first.
+# A request that waits for its second host has the first set aside, but holds no grant and affects no other host.
 peermon run --gpu 1 --exclude node5 -- sh -c 'echo $$ >blocker; exec sleep 300' &
 eventually test -s blocker
 peermon run -n 2 --gpu 1 --exclude node5 -- touch started 2>waiting &
 eventually grep -q waiting waiting
-available
+eventually exits 125 'set aside' on 2 peermon run --gpu 1 --exclude node5 --no-wait -- true
+eventually all_gpus set_aside 'False True'
+all_gpus set_aside False node5
 test ! -e started
 kill "$(<blocker)"
 wait $!
