@@ -6,7 +6,6 @@ use std::path::Path;
 use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Subcommand};
 
 use crate::commands::args::{Cli, Command};
-use crate::commands::daemon::args::DaemonArgs;
 use crate::commands::mpigen::args::MpigenArgs;
 use crate::commands::ssh::args::SshArgs;
 
@@ -214,20 +213,26 @@ impl Invocation {
         (command, full_name)
     }
 
-    /// Parses a valid `peermon daemon` command line without defining the other commands, whose heap, stack and code
-    /// would stay resident. Help and errors are left to the full parser.
-    fn try_parse_daemon_args(&self) -> Option<DaemonArgs> {
-        if self.program != Program::Peermon || self.arguments.first()? != "daemon" {
+    /// Parses a valid command line without defining the other commands. Their heap, stack and code would stay resident in
+    /// a daemon, and would slow down each process of a job. Help and errors are left to the full parser.
+    fn try_parse_alone<A: Args>(&self, name: &'static str) -> Option<A> {
+        if self.program != Program::Peermon || self.arguments.first()? != name {
             return None;
         }
-        let command = with_case_insensitive_values(DaemonArgs::augment_args(clap::Command::new("daemon")));
-        DaemonArgs::from_arg_matches(&command.try_get_matches_from(&self.arguments).ok()?).ok()
+        let command = with_case_insensitive_values(A::augment_args(clap::Command::new(name)));
+        A::from_arg_matches(&command.try_get_matches_from(&self.arguments).ok()?).ok()
     }
 
     /// The command with its arguments.
     pub fn parse(&self) -> Result<Command, clap::Error> {
-        if let Some(args) = self.try_parse_daemon_args() {
-            return Ok(Command::Daemon(Box::new(args)));
+        let parsed = self
+            .try_parse_alone("daemon")
+            .map(Command::Daemon)
+            .or_else(|| self.try_parse_alone("run").map(Command::Run))
+            .or_else(|| self.try_parse_alone("hold").map(Command::Hold))
+            .or_else(|| self.try_parse_alone("ssh-config").map(Command::SshConfig));
+        if let Some(command) = parsed {
+            return Ok(command);
         }
         let argv = std::iter::once(OsString::from(self.program.name())).chain(self.arguments.clone());
         let matches = self.program.command().try_get_matches_from(argv)?;

@@ -32,6 +32,7 @@ use crate::launch::job::frames::{
 use crate::launch::job::paths;
 use crate::model::Timestamp;
 use crate::os::clock;
+use crate::os::process::background;
 
 /// How often a job that is being stopped is checked.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -55,6 +56,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     if spec.version >= 2 {
         send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
     }
+    background::make_room_for_reservation_pipe();
     thread::spawn(channel::send_heartbeats);
     let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM, CANCEL_SIGNAL as i32, TIME_LIMIT_SIGNAL as i32])?;
     let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
