@@ -13,6 +13,7 @@ pub(crate) mod poller;
 pub mod process;
 pub(crate) mod services;
 pub(crate) mod shell;
+pub(crate) mod stdout;
 
 use std::io;
 

@@ -39,6 +39,9 @@ pub(super) const UNACKED_INPUT_CHUNKS_MAX: usize = 16;
 /// Bytes of input or output in one frame.
 const CHUNK_BYTES: usize = 32 << 10;
 
+/// What a pipe holds, so that one read empties it.
+const OUTPUT_CHUNK_BYTES: usize = 64 << 10;
+
 /// Room for the largest argument list that Linux accepts.
 const MAX_FRAME_BYTES: u32 = 32 << 20;
 
@@ -250,8 +253,17 @@ pub(super) fn read<T: DeserializeOwned>(mut reader: impl Read) -> io::Result<T> 
 }
 
 /// Reads the payload of one frame. Returns `None` at the end of the stream.
-pub(super) fn read_chunk(mut reader: impl Read) -> io::Result<Option<ByteBuf>> {
-    let mut bytes = vec![0; CHUNK_BYTES];
+pub(super) fn read_chunk(reader: impl Read) -> io::Result<Option<ByteBuf>> {
+    read_at_most(reader, CHUNK_BYTES)
+}
+
+/// Like [`read_chunk`], for the job's output.
+pub(super) fn read_output_chunk(reader: impl Read) -> io::Result<Option<ByteBuf>> {
+    read_at_most(reader, OUTPUT_CHUNK_BYTES)
+}
+
+fn read_at_most(mut reader: impl Read, limit: usize) -> io::Result<Option<ByteBuf>> {
+    let mut bytes = vec![0; limit];
     let length = loop {
         match reader.read(&mut bytes) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -1,18 +1,37 @@
 //! Reads the supervisor's greeting and reports, writes the job's output, and passes the rest on as events.
 
 use std::io::{BufRead, BufReader, PipeReader, Read};
+use std::sync::Arc;
 
+use crossbeam::atomic::AtomicCell;
 use crossbeam::channel::Sender;
 
 use super::bootstrap::NOT_FOUND_MARKER;
 use super::remote::{Event, JobNotice, JobOutcome};
 use super::streams::{SharedWriter, lock_and_write};
 use crate::launch::job::frames::{self, SUPERVISOR_BANNER, SupervisorMessage};
+use crate::model::Timestamp;
+use crate::os::clock;
 
 /// Longest line of shell startup output that is searched for the greeting.
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
+/// What the reader did last. It is shared, because an event for each frame would wake another thread.
+#[derive(Clone, Copy)]
+pub(super) struct ReaderActivity {
+    pub last_contact: Timestamp,
+    /// A slow consumer of the output can block the reader for any length of time.
+    pub is_writing: bool,
+}
+
+impl ReaderActivity {
+    pub fn contact() -> Self {
+        Self { last_contact: clock::now(), is_writing: false }
+    }
+}
+
 pub(super) struct SupervisorMessageReader {
+    pub activity: Arc<AtomicCell<ReaderActivity>>,
     pub events: Sender<Event>,
     pub input_ready_sender: Sender<()>,
     pub output: SharedWriter,
@@ -29,6 +48,7 @@ impl SupervisorMessageReader {
     }
 
     fn read_supervisor_messages(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) -> JobOutcome {
+        self.activity.store(ReaderActivity::contact());
         let _ = self.events.send(Event::Greeted);
         let (mut version, mut on_start) = (1, Some(on_start));
         let notify = |notice| drop(self.events.send(Event::JobNotice(notice)));
@@ -55,7 +75,7 @@ impl SupervisorMessageReader {
                 SupervisorMessage::Leaving(reason) => notify(JobNotice::Leaving(reason)),
                 SupervisorMessage::Ended(end) => return JobOutcome::Ended(end),
             }
-            let _ = self.events.send(Event::Contact);
+            self.activity.store(ReaderActivity::contact());
         }
         JobOutcome::Disconnected
     }
@@ -78,7 +98,7 @@ impl SupervisorMessageReader {
     }
 
     fn write(&self, writer: &SharedWriter, bytes: &[u8]) {
-        let _ = self.events.send(Event::Writing);
+        self.activity.store(ReaderActivity { is_writing: true, ..ReaderActivity::contact() });
         if let Err(error) = lock_and_write(writer, bytes) {
             let _ = self.events.send(Event::StreamFailed(error));
         }

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use crossbeam::atomic::AtomicCell;
 use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use nix::sys::signal::Signal;
 
-use super::reader::SupervisorMessageReader;
+use super::reader::{ReaderActivity, SupervisorMessageReader};
 use super::session::{SessionStreams, SshSession};
 use super::ssh_messages::SshMessages;
 use super::streams::{Streams, forward_input};
@@ -99,9 +100,6 @@ pub(super) enum Event {
     AwaitsPermission,
     /// ssh ended before the supervisor greeted.
     LoginFailed,
-    Contact,
-    /// The reader is writing output. A slow consumer can block it for any length of time.
-    Writing,
     JobNotice(JobNotice),
     Send(ControlMessage),
     /// Ends the wait with this outcome, if the connection is silent too.
@@ -169,6 +167,7 @@ pub(crate) struct RemoteJob {
     control_sender: Sender<ControlMessage>,
     /// Taken when the supervisor has greeted. Until then, shell startup files could consume what is sent.
     unopened_control_channel: Option<(PipeWriter, Receiver<ControlMessage>)>,
+    reader_activity: Arc<AtomicCell<ReaderActivity>>,
     ssh_messages: SshMessages,
     ssh_could_prompt_user: bool,
     /// Whether the command is known not to have started, although the supervisor has greeted.
@@ -189,7 +188,9 @@ impl RemoteJob {
         let Streams { input, is_terminal, output, stderr_writer: errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
         let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt);
+        let reader_activity = Arc::new(AtomicCell::new(ReaderActivity::contact()));
         let reader = SupervisorMessageReader {
+            activity: Arc::clone(&reader_activity),
             events: sender.clone(),
             input_ready_sender: permit_sender,
             output,
@@ -211,6 +212,7 @@ impl RemoteJob {
             events,
             control_sender,
             unopened_control_channel: Some((stdin, queued)),
+            reader_activity,
             ssh_messages,
             ssh_could_prompt_user: transport.may_prompt,
         })
@@ -254,20 +256,19 @@ impl RemoteJob {
 
     /// Returns `None` if ssh has ended before the supervisor greeted.
     fn monitor_until_job_ends(&mut self, mut notify: impl FnMut(JobNotice)) -> Option<JobOutcome> {
-        let (mut last_contact, mut is_writing, mut is_silent) = (clock::now(), false, false);
+        let mut is_silent = false;
         let (mut stop, mut failure): (Option<(Signal, Timestamp)>, _) = (None, None);
         let outcome = loop {
             let (event, now) = (self.events.recv_timeout(NO_RESPONSE_POLL_INTERVAL), clock::now());
+            let ReaderActivity { last_contact, is_writing } = self.reader_activity.load();
             let is_overdue = !is_writing && now.since(last_contact) >= HEARTBEAT_OVERDUE_AFTER;
             match event {
                 Ok(Event::LoginFailed) => return None,
                 Ok(Event::Greeted) => {
-                    (last_contact, is_silent) = (now, false);
+                    is_silent = false;
                     self.open_control_channel();
                 }
                 Ok(Event::AwaitsPermission) => self.awaits_start_permission = true,
-                Ok(Event::Contact) => (last_contact, is_writing) = (now, false),
-                Ok(Event::Writing) => (last_contact, is_writing) = (now, true),
                 Ok(Event::JobNotice(JobNotice::Ready(_))) if !needs_explicit_start(&self.spec) => {
                     self.send(ControlMessage::Start(0));
                 }

@@ -9,6 +9,7 @@ use crossbeam::channel::{Receiver, Sender};
 use nix::sys::signal::{SigSet, Signal};
 
 use crate::launch::job::frames::{self, ControlMessage, HEARTBEAT_INTERVAL};
+use crate::os::stdout::UnbufferedStdout;
 
 /// Pause before retrying a stream that is not ready.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -28,7 +29,7 @@ impl Streams {
         Self {
             input: Box::new(io::stdin()),
             is_terminal: io::stdin().is_terminal(),
-            output: Box::new(io::stdout()),
+            output: Box::new(UnbufferedStdout),
             stderr_writer: Box::new(io::stderr()),
         }
     }

@@ -18,6 +18,7 @@ use crate::launch::job::frames::{
     WorkerStopReason,
 };
 use crate::os::process::background;
+use crate::os::stdout::UnbufferedStdout;
 
 /// The number of threads that are waiting for the caller to accept output.
 static BLOCKED_OUTPUT_THREADS: AtomicUsize = AtomicUsize::new(0);
@@ -59,11 +60,11 @@ pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
         SupervisorMessage::Stdout(bytes) | SupervisorMessage::Stderr(bytes) => write_to_log(bytes),
         _ => {}
     }
-    let stdout = io::stdout().lock();
+    let _other_writers = io::stdout().lock();
     if IS_DETACHED.load(Ordering::SeqCst) {
         Err(io::ErrorKind::NotConnected.into())
     } else {
-        frames::write(stdout, report)
+        frames::write(UnbufferedStdout, report)
     }
 }
 
@@ -114,7 +115,7 @@ pub(super) fn send_heartbeats() {
 
 /// Sends one of the job's output streams to the caller.
 pub(super) fn forward_output_to_caller(mut output: impl Read, to_report: fn(ByteBuf) -> SupervisorMessage) -> Event {
-    while let Ok(Some(bytes)) = frames::read_chunk(&mut output) {
+    while let Ok(Some(bytes)) = frames::read_output_chunk(&mut output) {
         BLOCKED_OUTPUT_THREADS.fetch_add(1, Ordering::Relaxed);
         RELAYED_BYTES.fetch_add(bytes.len(), Ordering::Relaxed);
         // Keep reading if the caller is gone, so that the job can still print while it shuts down.
