@@ -29,6 +29,7 @@ sees_hosts() { [ "$(on "$1" peermon query | wc -l)" = "$2" ]; }
 # use_system_daemons: call it before the lab starts. Creates the accounts ada, bob and cy, whom the daemons all serve.
 use_system_daemons() {
     local user uid=61000
+    mkdir -p "$LAB_DIR"
     mount -t tmpfs tmpfs /home
     mount -t tmpfs tmpfs /var/lib
     for user in peermon ada bob cy; do

@@ -128,11 +128,14 @@ start_sized_lab 4
 submit 1 peermon run --cpus 3
 submit 1 peermon run --memory 10G
 eventually has_started 2
-submit 1 peermon run --cpus 2
-submit 1 peermon run --memory 10G
 restart_daemon 3
 # This starts only after the grace period, and so shows that the host grants amounts again.
 peermon run --cpus 1 --memory 1G --wait 60 -- true
+exits 125 'too few CPUs' peermon run --cpus 2 --no-wait -- true
+exits 125 'too little memory' peermon run --memory 10G --no-wait -- true
+submit 1 peermon run --cpus 2
+restart_daemon 3
+sleep 5
 settle_at 2
 finish_jobs
 "#);
