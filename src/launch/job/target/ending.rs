@@ -25,7 +25,7 @@ pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn end_job(
     job: &JobProcesses,
     leader: ProcessIdentity,
-    JobControl { kind, is_supervised, grace }: JobControl,
+    JobControl { kind, is_supervised, grace, .. }: JobControl,
     supervisor_signal: Signal,
     mut keep_holding: impl FnMut(),
 ) {

@@ -54,6 +54,7 @@ pub(super) struct JobControl {
     pub kind: JobKind,
     /// Whether the job's first process is a supervisor, and not the user's shell.
     pub is_supervised: bool,
+    pub has_terminal: bool,
     /// Time from `TERM` to `KILL`.
     pub grace: Duration,
 }
@@ -276,8 +277,9 @@ impl Holder {
         if let Ok(mut stream) = stream
             && leader.is_running()
         {
-            // The terminal may be in raw mode and in the middle of a line.
-            let _ = stream.write_all(format!("\r\npeermon: {message}\r\n").as_bytes());
+            // A terminal may be in raw mode and in the middle of a line.
+            let (start, end) = if self.config.control.has_terminal { ("\r\n", "\r\n") } else { ("", "\n") };
+            let _ = stream.write_all(format!("{start}peermon: {message}{end}").as_bytes());
         }
     }
 }

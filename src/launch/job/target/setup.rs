@@ -118,7 +118,7 @@ fn hold_job(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> 
     }
     let Some(ticket) = find_ticket(spec) else { return Ok(()) };
     let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
-    let control = JobControl { kind, is_supervised: true, grace: spec.grace };
+    let control = JobControl { kind, is_supervised: true, has_terminal: spec.terminal.is_some(), grace: spec.grace };
     let mut interruption = None;
     let result = take_over_reservation(ticket, control, command, warn, |delay| {
         interruption = sleep_unless_interrupted(events, delay).err();

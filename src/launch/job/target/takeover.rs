@@ -1,6 +1,7 @@
 //! Has the target's daemon hold a job and take over its grant, just before the job starts.
 
 use std::ffi::OsStr;
+use std::io::IsTerminal;
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command};
 use std::time::Duration;
@@ -167,7 +168,8 @@ pub(crate) fn exec_shell(
         thread::sleep(delay);
         true
     };
-    let control = JobControl { kind, is_supervised: false, grace: LOGIN_GRACE };
+    let control =
+        JobControl { kind, is_supervised: false, has_terminal: io::stderr().is_terminal(), grace: LOGIN_GRACE };
     match take_over_reservation(ticket.clone(), control, shell.args(arguments), &warn, pause) {
         Ok(_) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
