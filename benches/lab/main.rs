@@ -3,6 +3,7 @@
 //!     cargo bench --bench lab                      five fleets of 3 to 100 hosts, about eleven minutes
 //!     cargo bench --bench lab -- 32 5 [FILE.svg]   32 hosts at a 5 s interval, with an optional chart
 //!     cargo bench --bench lab -- churn 60          30 hosts at 5 % loss for 60 minutes, with a crash every 10 s
+//!     cargo bench --bench lab -- churn 30 200      a crash every 200 ms, which fills the tables of ended sessions
 //!     cargo bench --bench lab -- doctor 100        the run time of `peermon doctor`, with and without a firewall
 //!     cargo bench --bench lab -- wires 100 5       ARP traffic at one host
 //!     cargo bench --bench lab -- start 200 20      the CPU cost of a simultaneous start
@@ -91,15 +92,15 @@ fn main() -> ExitCode {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
+    let numbers: Vec<u64> = env::args().filter_map(|argument| argument.parse().ok()).collect();
     if env::args().any(|argument| argument == "churn") {
-        let minutes = env::args().find_map(|argument| argument.parse().ok());
-        return churn::run(minutes.unwrap_or(60));
+        let kill_interval = numbers.get(1).map_or(churn::KILL_INTERVAL, |ms| Duration::from_millis(*ms));
+        return churn::run(numbers.first().copied().unwrap_or(60), kill_interval);
     }
     if env::args().any(|argument| argument == "doctor") {
         let hosts = env::args().find_map(|argument| argument.parse().ok());
         return doctor::run(hosts.unwrap_or(100));
     }
-    let numbers: Vec<u64> = env::args().filter_map(|argument| argument.parse().ok()).collect();
     if let Some((_, run)) =
         NAMED_MEASUREMENTS.into_iter().find(|(name, _)| env::args().any(|argument| argument == *name))
     {
@@ -157,8 +158,13 @@ fn matches_simulator(real: &FleetMetrics, simulated: &FleetMetrics) -> bool {
 
 /// Returns the daemon's resident memory in MiB.
 fn resident_mib(host: &mut Host) -> f64 {
+    memory_mib(host, "VmRSS:")
+}
+
+/// Returns one field of the daemon's /proc/PID/status in MiB.
+fn memory_mib(host: &mut Host, field: &str) -> f64 {
     let text = fs::read_to_string(format!("/proc/{}/status", host.daemon().pid())).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = text.lines().find_map(|line| line.strip_prefix(field)).unwrap();
     line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
 }
 
