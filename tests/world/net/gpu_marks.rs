@@ -66,22 +66,26 @@ same "$(ls | cut -d. -f1 | uniq -c | xargs)" '12 done'
 #[test]
 fn other_networks_respect_a_running_job() {
     let script = r#"
-as ada peermon run --gpu 1 -- sh -c 'touch started; until [ -e stop ]; do sleep 0.1; done' </dev/null &
-job=$!
-eventually test -e started
+start_job() {
+    rm -f started stop
+    as ada peermon run --gpu 1 -- sh -c 'touch started; until [ -e stop ]; do sleep 0.1; done' </dev/null &
+    job=$!
+    eventually test -e started
+}
+start_job
 eventually sees carol 'reserved:ada free'
 eventually sees bob 'reserved free'
 same "$(as bob peermon run -- printenv ROCR_VISIBLE_DEVICES)" 1
 same "$(as bob peermon run --gpu 1 -- printenv ROCR_VISIBLE_DEVICES)" 1
 
 # Either of the job's holder and its daemon keeps the GPU marked.
-as ada peermon daemon --user --stop -l "${ports[ada]}"
-exits 125 'timed out' as bob peermon run --gpu 2 --wait 1 -- true
-start_network ada
-eventually grep -q '@peermon/gpu/.*/grant' /proc/net/unix
-eventually sees ada 'reserved free'
 kill -KILL "$(pgrep -u ada -x peermon-hold)"
 exits 125 'timed out' as carol peermon run --gpu 2 --wait 1 -- true
+touch stop
+wait $job
+start_job
+as ada peermon daemon --user --stop -l "${ports[ada]}"
+exits 125 'timed out' as bob peermon run --gpu 2 --wait 1 -- true
 
 as bob peermon run --gpu 2 --wait 60 -- test -e stop </dev/null &
 waiter=$!

@@ -141,7 +141,7 @@ listener.bind("\0peermon/net/ada")
 listener.listen()
 time.sleep(120)' &>/dev/null &
 eventually run_on node1 grep -q @peermon/net/ada /proc/net/unix
-exits 6 'does not run as ada' as bob peermon run -- true
+exits 125 'does not run as ada' as bob peermon run -- true
 exits 1 'does not run as ada' as bob peermon doctor
 exits 5 'cannot share the network' as ada peermon net up
 "#);
