@@ -6,9 +6,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 
 use crate::launch::gpu_env::SelectedGpus;
+use crate::launch::job::frames::JobSpec;
 use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
+use crate::os::process::privileges;
 
 /// What `peermon hold protocol` prints. A later build that adds a version prints both.
 pub(crate) const RESERVATION_PROTOCOL_VERSION: &str = "peermon-hold-1.";
@@ -28,7 +30,7 @@ pub(crate) fn command_holding_reservation(
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
-        RESERVATION_PROTOCOL_VERSION,
+        version_for_network(ticket.daemon.shared_network_owner()),
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
         &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
@@ -37,12 +39,12 @@ pub(crate) fn command_holding_reservation(
 }
 
 /// Starts a supervisor, which reads the job from its standard input.
-pub(crate) fn supervisor_command(nice: u8, is_detached: bool) -> String {
-    let wrapper = if nice == 0 { String::new() } else { format!("nice -n {nice} ") };
-    let (version, action) = if is_detached {
+pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
+    let wrapper = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
+    let (version, action) = if spec.detachment.is_some() {
         (DETACH_PROTOCOL_VERSION, "supervise-detached")
     } else {
-        (RESERVATION_PROTOCOL_VERSION, "supervise")
+        (version_for_network(spec.shared_network_owner()), "supervise")
     };
     build_remote_launch_script(version, &wrapper, action, &format!("echo {NOT_FOUND_MARKER}"), &[])
 }
@@ -50,6 +52,17 @@ pub(crate) fn supervisor_command(nice: u8, is_detached: bool) -> String {
 /// Starts `peermon hold job`. It prints nothing if no suitable program is found.
 pub(crate) fn job_control_command() -> String {
     build_remote_launch_script(DETACH_PROTOCOL_VERSION, "", "job", "exit 0", &[])
+}
+
+/// Builds that cannot detach a job cannot reach the daemon of a shared network either.
+fn version_for_network(shared_network_owner: Option<&str>) -> &'static str {
+    if shared_network_owner.is_some() { DETACH_PROTOCOL_VERSION } else { RESERVATION_PROTOCOL_VERSION }
+}
+
+/// The `stat` format and the expected output that identify user `uid` on another host, where that id may be someone else's.
+fn owner_test(uid: u32) -> (&'static str, String) {
+    let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
+    privileges::name_of_user(uid).filter(is_plain).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
 }
 
 /// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
@@ -61,14 +74,14 @@ fn build_remote_launch_script(
     arguments: &[&[u8]],
 ) -> String {
     let local_executable = peermon_executable().unwrap_or_default();
-    let owner = fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid());
+    let (owner_format, owner) = owner_test(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
     let attempt = format!(
         r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
     let search = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
     let script = format!(
         "attempt() {{ {attempt}; }}; {search}; \
-         peermon=$(printf %b \"$0\"); [ \"$(stat -Lc %u \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}"
+         peermon=$(printf %b \"$0\"); [ \"$(stat -Lc {owner_format} \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}"
     );
     remote_shell::command_line(&script, [local_executable.as_os_str().as_bytes()].iter().chain(arguments).copied())
 }

@@ -77,7 +77,7 @@ impl Transport {
 
     /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
     pub fn spawn_supervisor_over_ssh(&self, spec: &JobSpec) -> io::Result<(SshSession, SessionStreams)> {
-        let remote_command = bootstrap::supervisor_command(spec.nice, spec.detachment.is_some());
+        let remote_command = bootstrap::supervisor_command(spec);
         let slot = match self.pooled.take() {
             Some(PooledConnection { slot, master: Some(master) }) => {
                 return SshSession::reuse(master, slot, &remote_command, &reuse::variables_to_send(&self.config));
