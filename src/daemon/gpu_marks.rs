@@ -2,10 +2,10 @@
 //! those that another network has marked.
 //!
 //! If two daemons grant a GPU at the same moment, the one that cannot mark it withdraws its grant. The job's own mark,
-//! which its holder takes, decides any remaining conflict.
+//! which its holder takes, decides any remaining conflict. Networks that wait for the same GPU take turns, because a
+//! network with a long queue would otherwise always be first to grant it again.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::io;
 use std::time::Duration;
 
@@ -29,16 +29,31 @@ const BUSY_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 /// How often the core wakes while requests wait and another network has a GPU.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How long a network may take to grant a GPU that was released to it. This covers a driver's delay in showing it as idle.
+/// Without a limit, two networks could deadlock, each with a part of the GPUs that it needs.
+const TURN_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Least time between two reports that marks cause. Each report goes to all hosts.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Another network's mark on a GPU.
+#[derive(Clone, Copy, Debug)]
+struct ForeignUse {
+    kind: MarkKind,
+    /// The user of a job.
+    uid: Option<u32>,
+    since: Timestamp,
+}
 
 /// The core thread's view of the marks.
 #[derive(Debug, Default)]
 pub(super) struct GpuMarks {
     ids: Vec<GpuId>,
-    own: BTreeMap<GpuId, GpuMark>,
-    /// By slot: since when another network has had the GPU, and the user of its job.
-    foreign: BTreeMap<u8, (Timestamp, Option<u32>)>,
+    grant_marks: BTreeMap<GpuId, GpuMark>,
+    /// With the end of each turn.
+    next_marks: BTreeMap<GpuId, (GpuMark, Timestamp)>,
+    /// By slot.
+    foreign: BTreeMap<u8, ForeignUse>,
     /// The ledger's granted and held GPUs at the last probe.
     ledger_state: (u32, u32),
     probed_at: Timestamp,
@@ -59,22 +74,22 @@ impl GpuMarks {
 
     /// Call this before the ledger answers claims, and again after it may have changed.
     pub fn update(&mut self, transport: &mut Transport, shares_user_names: bool) {
-        if self.ids.is_empty() && self.own.is_empty() && self.foreign.is_empty() {
+        if self.ids.is_empty() && self.grant_marks.is_empty() && self.next_marks.is_empty() && self.foreign.is_empty() {
             return;
         }
         let (now, ledger) = (clock::now(), &transport.membership.reservations().ledger);
         let (state, age) = (ledger.granted_gpus(), now.since(self.probed_at));
-        let is_due = age >= IDLE_PROBE_INTERVAL || age >= BUSY_PROBE_INTERVAL && ledger.waiting_count() > 0;
+        let is_due = age >= IDLE_PROBE_INTERVAL || age >= BUSY_PROBE_INTERVAL && wanted_gpus(transport) != 0;
         if !is_due && state == self.ledger_state {
             return;
         }
         (self.ledger_state, self.probed_at) = (state, now);
-        if let Err(error) = self.mark_and_probe(now)
+        if let Err(error) = self.mark_and_probe(now, wanted_gpus(transport))
             && !std::mem::replace(&mut self.has_logged_failure, true)
         {
             warn!("cannot mark GPUs, so other networks on this machine may reserve the same ones: {error}");
         }
-        let reservation = |(slot, (since, uid)): (&u8, &(Timestamp, Option<u32>))| GpuReservation {
+        let reservation = |(slot, ForeignUse { uid, since, .. }): (&u8, &ForeignUse)| GpuReservation {
             gpus: 1 << slot,
             user: uid.filter(|_| shares_user_names).and_then(|uid| self.names.get(uid)),
             since: *since,
@@ -93,41 +108,61 @@ impl GpuMarks {
 
     /// When [`GpuMarks::update`] is next due.
     pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
-        let is_awaited = !self.foreign.is_empty() && transport.membership.reservations().ledger.waiting_count() > 0;
+        let is_awaited = !self.next_marks.is_empty() || !self.foreign.is_empty() && wanted_gpus(transport) != 0;
         is_awaited.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
     }
 
     /// After an error, the GPUs of other networks stay as they were last seen.
-    fn mark_and_probe(&mut self, now: Timestamp) -> io::Result<()> {
-        let (granted, held) = self.ledger_state;
-        self.own.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
+    fn mark_and_probe(&mut self, now: Timestamp, wanted: u32) -> io::Result<()> {
+        let (granted, _) = self.ledger_state;
+        self.grant_marks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
+        self.next_marks.retain(|id, (_, expires_at)| wanted & !granted & id.mask() != 0 && now < *expires_at);
         let mut foreign = BTreeMap::new();
-        for &id in &self.ids {
+        for id in self.ids.clone() {
             // Taking only some marks of a GPU could make both daemons withdraw.
             if foreign.contains_key(&id.slot) {
                 continue;
             }
-            let is_held = held & id.mask() != 0;
-            let mut state = if is_held { MarkState::Free } else { GpuMark::probe(id, MarkKind::Job)? };
-            if state == MarkState::Free {
-                let is_granted_elsewhere = match self.own.entry(id) {
-                    Entry::Occupied(_) => false,
-                    Entry::Vacant(entry) if granted & id.mask() != 0 => {
-                        GpuMark::take(id, MarkKind::Grant)?.map(|mark| entry.insert(mark)).is_none()
-                    }
-                    Entry::Vacant(_) => GpuMark::probe(id, MarkKind::Grant)? != MarkState::Free,
+            let Some((kind, uid)) = self.mark_or_find_rival(id)? else { continue };
+            if kind != MarkKind::Next && wanted & id.mask() != 0 {
+                let mark = match self.next_marks.remove(&id) {
+                    Some((mark, _)) => Some(mark),
+                    None => GpuMark::take(id, MarkKind::Next)?,
                 };
-                if is_granted_elsewhere && !is_held {
-                    state = MarkState::Taken(None);
-                }
+                self.next_marks.extend(mark.map(|mark| (id, (mark, now.after(TURN_TIMEOUT)))));
             }
-            if let MarkState::Taken(uid) = state {
-                // A mark that has too many probes waiting does not name its user.
-                let (since, known_uid) = self.foreign.get(&id.slot).copied().unwrap_or((now, None));
-                foreign.insert(id.slot, (since, uid.or(known_uid)));
-            }
+            // A mark that has too many probes waiting does not name its user.
+            let previous =
+                self.foreign.get(&id.slot).filter(|last| last.kind == kind && (uid.is_none() || uid == last.uid));
+            foreign.insert(id.slot, previous.copied().unwrap_or(ForeignUse { kind, uid, since: now }));
         }
         self.foreign = foreign;
         Ok(())
     }
+
+    /// Marks the GPU if it is granted here. Returns the mark that keeps this network from it, and the user of a job.
+    fn mark_or_find_rival(&mut self, id: GpuId) -> io::Result<Option<(MarkKind, Option<u32>)>> {
+        let (granted, held) = self.ledger_state;
+        let (is_granted, is_held) = (granted & id.mask() != 0, held & id.mask() != 0);
+        if !is_held && let MarkState::Taken(uid) = GpuMark::probe(id, MarkKind::Job)? {
+            return Ok(Some((MarkKind::Job, uid)));
+        }
+        let is_taken = |kind| GpuMark::probe(id, kind).map(|state| state != MarkState::Free);
+        let rival = if is_granted {
+            if !self.grant_marks.contains_key(&id) {
+                self.grant_marks.extend(GpuMark::take(id, MarkKind::Grant)?.map(|mark| (id, mark)));
+            }
+            (!is_held && !self.grant_marks.contains_key(&id)).then_some(MarkKind::Grant)
+        } else if is_taken(MarkKind::Grant)? {
+            Some(MarkKind::Grant)
+        } else {
+            (!self.next_marks.contains_key(&id) && is_taken(MarkKind::Next)?).then_some(MarkKind::Next)
+        };
+        Ok(rival.map(|kind| (kind, None)))
+    }
+}
+
+/// The mask of the GPUs that waiting requests may need.
+fn wanted_gpus(transport: &Transport) -> u32 {
+    if transport.membership.reservations().ledger.waiting_count() > 0 { u32::MAX } else { 0 }
 }

@@ -20,6 +20,8 @@ pub(crate) enum MarkKind {
     Grant,
     /// A job's holder. This outlasts a restart of the daemon.
     Job,
+    /// A daemon whose requests wait for a GPU that another network has. No other network grants that GPU next.
+    Next,
 }
 
 /// The result of a probe.
@@ -69,6 +71,7 @@ fn address(id: GpuId, kind: MarkKind) -> io::Result<SockAddr> {
     let suffix = match kind {
         MarkKind::Grant => "grant",
         MarkKind::Job => "job",
+        MarkKind::Next => "next",
     };
     SockAddr::unix(format!("\0peermon/gpu/{:016x}/{suffix}", id.hash))
 }

@@ -98,6 +98,26 @@ eventually sees carol 'free free'
 }
 
 #[test]
+fn long_queue_does_not_starve_another_network() {
+    let script = r#"
+install -m 666 /dev/null order
+submit() {
+    as "$1" peermon run --gpu 2 --wait 120 -- sh -c 'id -un >>order; until [ -e stop ]; do sleep 0.1; done' </dev/null &
+    pids+=($!)
+}
+pids=()
+for _ in 1 2 3 4; do submit ada; done
+eventually test -s order
+submit carol
+eventually grep -q '@peermon/gpu/.*/next' /proc/net/unix
+touch stop
+for pid in "${pids[@]}"; do wait "$pid"; done
+same "$(xargs <order)" 'ada carol ada ada ada'
+"#;
+    lab::run(&format!("{THREE_NETWORKS}{script}"));
+}
+
+#[test]
 fn job_that_loses_the_race_queues_again() {
     // A name that is bound but not yet listening looks free to the daemon, as the mark of a holder that is just starting does.
     let script = r#"
