@@ -49,7 +49,7 @@ const CASES: &[(&str, &str)] = &[
     ("peermon net logs own", "ownhost"),
     ("peermon net down own", "ownhost"),
     ("peermon net add gra", "grace"),
-    ("peermon net l", "logs"),
+    ("peermon net lo", "logs"),
     // Hosts as arguments.
     ("peermon show gra", "grace"),
     ("peermon history gra", "grace"),
