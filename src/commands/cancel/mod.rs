@@ -176,7 +176,7 @@ impl Canceller<'_> {
     fn note_earlier_end(&mut self, id: JobId, end: &End) {
         self.pending.remove(&id);
         if !self.is_all || end.state == JobState::Lost {
-            self.session.console.info(format_args!("nothing to cancel: {}", describe_end(id, end)));
+            self.session.console.info(format_args!("already ended: {}", describe_end(id, end)));
         }
     }
 

@@ -30,11 +30,15 @@ pub(super) fn unlisted_waiting_job(origin: &str, status: HostStatus, age_seconds
     let reason = match status {
         HostStatus::Unknown => return (JobState::Waiting, Some(format!("not confirmed by {origin}"))),
         _ if age_seconds < REGISTRATION_SECONDS => return (JobState::Waiting, None),
-        HostStatus::Answered => format!("run 'peermon jobs' on {origin} to resume it"),
+        HostStatus::Answered => resume_hint(origin),
         HostStatus::Down(_) => format!("{origin} is down; when it is back, run 'peermon jobs' there"),
         HostStatus::Absent => format!("{origin} is down or in another network; run 'peermon jobs' there"),
     };
     (JobState::Stalled, Some(reason))
+}
+
+pub(super) fn resume_hint(origin: &str) -> String {
+    format!("run 'peermon jobs' on {origin} to resume it")
 }
 
 /// The state of a job that has started and is not listed, if its host cannot be asked. `lost` is a presumption here, and

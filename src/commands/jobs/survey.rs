@@ -58,7 +58,7 @@ pub(crate) fn survey(session: &Session, snapshot: &Snapshot, may_prompt: bool) -
     let positions: BTreeMap<JobId, usize> =
         snapshot.list.jobs.iter().enumerate().map(|(index, job)| (job.id, index)).collect();
     let listed = |id: JobId| positions.get(&id).map(|index| &snapshot.list.jobs[*index]);
-    let mut checks = check_started_jobs(session, snapshot, |id| positions.contains_key(&id), may_prompt);
+    let mut checks = check_started_jobs(session, snapshot, listed, may_prompt);
     let (user, local_host) = (processes::user_name(privileges::current_uid()), this_host());
     let mut stalls = BTreeMap::new();
     let mut jobs = BTreeMap::new();
@@ -75,14 +75,18 @@ pub(crate) fn survey(session: &Session, snapshot: &Snapshot, may_prompt: bool) -
             (Progress::Ended(_, end), _) => (end.state, end.message.clone()),
             (Progress::Started(start), Some(Err(error))) => {
                 let host = snapshot.owner_host_name(&stored.record, start);
-                state::unconfirmed_started_job(&host, host_status(snapshot, &host), &error)
+                let status = if listed(id).is_some() { HostStatus::Unknown } else { host_status(snapshot, &host) };
+                state::unconfirmed_started_job(&host, status, &error)
             }
             (Progress::Started(_), _) => (JobState::Running, None),
             (Progress::Waiting, _) => {
                 let stalled =
                     stalls.entry(origin.clone()).or_insert_with(|| detached::stalled(&session.store, &origin));
                 match (stalled.reason(id), listed(id)) {
-                    (Some(reason), _) => (JobState::Stalled, Some(reason)),
+                    (Some(reason), _) if origin == local_host => (JobState::Stalled, Some(reason)),
+                    (Some(reason), _) => {
+                        (JobState::Stalled, Some(format!("{reason}; {}", state::resume_hint(&origin))))
+                    }
                     (None, Some(listed)) => (listed.state, None),
                     (None, None) if origin == local_host => (JobState::Waiting, None),
                     (None, None) => {
@@ -108,19 +112,25 @@ pub(crate) fn survey(session: &Session, snapshot: &Snapshot, may_prompt: bool) -
     jobs
 }
 
-/// Asks for the ends that the records lack: of all jobs on this host, and of the others if they are not listed. `None` means
-/// that the job is running.
-fn check_started_jobs(
+/// Asks for the ends that the records lack: of all jobs on this host, and of the others unless their owner is listed.
+/// `None` means that the job is running.
+fn check_started_jobs<'a>(
     session: &Session,
     snapshot: &Snapshot,
-    is_listed: impl Fn(JobId) -> bool,
+    listed: impl Fn(JobId) -> Option<&'a JobSummary>,
     may_prompt: bool,
 ) -> BTreeMap<JobId, Result<Option<End>, RemoteError>> {
     let mut subjects: BTreeMap<Place, Vec<Subject>> = BTreeMap::new();
     for StoredJob { record, progress } in &snapshot.stored {
         let Progress::Started(start) = progress else { continue };
         let place = snapshot.owner_place(record, start);
-        if place == Place::Here || !is_listed(record.id) {
+        // What a supervisor leaves behind is listed under the holder's process id. A coordinator is never listed.
+        let names_owner = |job: &JobSummary| {
+            start.hosts.len() > 1
+                || job.state == JobState::Waiting
+                || job.pids.iter().any(|(_, pid)| pid.cast_signed() == start.owner.pid)
+        };
+        if place == Place::Here || !listed(record.id).is_some_and(names_owner) {
             subjects.entry(place).or_default().push(Subject { id: record.id, owner: Some(start.owner.clone()) });
         }
     }

@@ -3,6 +3,7 @@
 
 # start_group GPUS...: hosts with their own names and system daemons. Every host has an sshd, and all share /home.
 start_group() {
+    mkdir -p "$LAB_DIR"
     use_system_daemons
     spawn_daemon() {
         local prefix
@@ -12,6 +13,10 @@ start_group() {
         PEERMON_CONFIG_DIR=$LAB_DIR/etc "${prefix[@]}" "$2" daemon --proc-root "$LAB_DIR/$1" --log warn "${@:3}" \
             &>>"$LAB_DIR/daemon$1.log" &
         echo $! >"$LAB_DIR/$1/pid"
+        disown
+        [ "$1" -gt 2 ] || return 0
+        eventually test -S "/run/peermon/$1.sock"
+        on "$1" peermon sense --proc-root "$LAB_DIR/$1" &>>"$LAB_DIR/daemon$1.log" &
         disown
     }
     start_network "$@"

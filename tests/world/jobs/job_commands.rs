@@ -21,8 +21,11 @@ ada 1 run --detach --gpu 1 --name mistake -- touch ran
 other=$(bob 2 run --detach --gpu 1 --name private -- echo secret)
 eventually lists 'None:waiting bert:running broken:waiting mistake:waiting' ada 2 jobs --all
 exits 0 'names are hidden' ada 2 jobs --all
-ada 2 jobs
 eventually log_has 'epoch 1' ada 2 logs bert
+logins=$(grep -c 'Accepted.* ada ' "$LAB_DIR/sshd-3.log")
+ada 2 jobs
+ada 2 logs bert
+same "$(grep -c 'Accepted.* ada ' "$LAB_DIR/sshd-3.log")" "$logins"
 
 exits 6 'belongs to another user' ada 2 cancel "$other"
 exits 6 'belongs to another user' bob 1 logs "$id"
@@ -78,8 +81,11 @@ eventually lists 'queued:waiting stubborn:running' ada 2 jobs
 exits 0 'cancelled 1 job' ada 2 cancel queued
 exits 0 'cancelled 1 job' ada 1 cancel stubborn
 all_ended "$remote/pids"
-ada 1 run --detach --gpu 1 --name short -- true
-ada 1 wait short
+ada 1 run --detach --gpu 1 --name short -- sh -c 'nohup sleep 300 >/dev/null 2>&1 & echo $! >pids'
+ada 1 wait --timeout 1m short
+eventually log_has 'left processes running' ada 1 jobs
+exits 0 'cancelled 1 job' ada 1 cancel short
+all_ended "$remote/pids"
 test ! -e "$remote/ran"
 
 # Results are fetched once.
@@ -102,7 +108,11 @@ ada 1 run --gpu 1 --name late -- touch ran &
 ada 1 run --detach --name ranks -n 2 -- sh -c 'echo $$ >>ranks; exec sleep 300'
 eventually lists 'None:running foreground:running late:waiting ranks:running' ada 2 jobs
 eventually test -s /home/ada/session -a -s /home/ada/foreground -a -s /home/ada/ranks
-exits 0 'cancelled 4 jobs' ada 2 cancel --all
+# From now on, every login needs a passphrase.
+login ada 2 ssh-keygen -q -p -N secret -f .ssh/id_ed25519
+sed -i /BatchMode/d /home/ada/.ssh/config
+printf '#!/bin/sh\necho secret\n' | install /dev/stdin /tmp/askpass
+SSH_ASKPASS=/tmp/askpass SSH_ASKPASS_REQUIRE=force exits 0 'cancelled 4 jobs' ada 2 cancel --all
 all_ended /home/ada/{foreground,session,ranks}
 eventually lists ranks:cancelled ada 2 jobs
 test ! -e /home/ada/ran

@@ -203,5 +203,9 @@ fn skip_to_reply(mut stream: BufReader<ChildStdout>) -> Option<BufReader<ChildSt
 
 fn last_line(messages: &str) -> String {
     let line = messages.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("the connection closed");
-    line.trim_start_matches("peermon hold job: ").trim_start_matches("peermon hold: ").to_owned()
+    ["ssh: ", "peermon hold job: ", "peermon hold: "]
+        .iter()
+        .find_map(|prefix| line.strip_prefix(prefix))
+        .unwrap_or(line)
+        .to_owned()
 }
