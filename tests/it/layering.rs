@@ -47,7 +47,7 @@ const LAYERS: &[Layer] = &[
             "cluster::session",
         ],
     ),
-    ("cluster::job_list", Kind::Pure, &["model", "wire", "cluster::rate_limit"]),
+    ("cluster::job_list", Kind::Pure, &["model", "model::parse", "wire", "cluster::rate_limit"]),
     ("cluster::history", Kind::Pure, &["model", "model::cbor", "facts"]),
     (
         "cluster::sim",

@@ -359,7 +359,7 @@ fn gpu_rows_have_bars_and_are_filtered() {
 #[test]
 fn jobs_view_has_totals_scrolls_and_filters() {
     let daemon = example::lab_with_jobs();
-    let Some(pane) = Pane::open(100, 24, &daemon.socket(), "") else { return };
+    let Some(pane) = Pane::open(70, 24, &daemon.socket(), "") else { return };
     let has_line =
         |lines: &[String], words: &str| lines.iter().any(|line| line.split_whitespace().eq(words.split(' ')));
     pane.wait_for_screen("hosts", |lines| screen_contains(lines, "gpu1"));
@@ -367,7 +367,7 @@ fn jobs_view_has_totals_scrolls_and_filters() {
     pane.wait_for_screen("totals and jobs", |lines| {
         has_line(lines, "62 jobs: 2 running, 60 waiting")
             && has_line(lines, "ada 0 60 120")
-            && has_line(lines, "aaaaaaaa <i>label <i>user running gpu[1-2] 2 GPUs 5 min 0 s")
+            && has_line(lines, "aaaaaaaa <i>label <i>user running gpu[1-2] 2 GPUs 5m")
             && screen_contains(lines, "node4 did not answer")
     });
     // Keys that act on hosts do nothing here.
@@ -375,6 +375,8 @@ fn jobs_view_has_totals_scrolls_and_filters() {
     pane.wait_for_screen("the last job", |lines| {
         screen_contains(lines, "sweep-60") && screen_contains(lines, "RESOURCES")
     });
+    pane.press(&["Right"]);
+    pane.wait_for_screen("the reasons", |lines| screen_contains(lines, "no free GPUs"));
     pane.send("/gpu3\r");
     pane.wait_for_screen("one job", |lines| {
         has_line(lines, "1 of 62 jobs: 1 running, 0 waiting") && has_line(lines, "(hidden) 1 2 0")

@@ -67,7 +67,6 @@ impl JobRow<'_> {
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
     fn cells(self, show_user: bool) -> [String; HEADINGS.len()] {
         let job = self.summary;
-        let duration = |seconds: u32| units::format_duration(seconds.into());
         let hosts = match (&job.hosts[..], job.host_count) {
             ([], 0 | 1) => "-".to_owned(),
             ([], count) => format!("({count} hosts)"),
@@ -80,18 +79,30 @@ impl JobRow<'_> {
             job.state.name().to_owned(),
             hosts,
             format_resources(job.resources),
-            duration(job.age_seconds),
-            job.time_limit_seconds.map(duration).unwrap_or_default(),
-            job.gpu_idle_seconds.filter(|seconds| *seconds > 0).map(duration).unwrap_or_default(),
+            format_duration(job.age_seconds),
+            job.time_limit_seconds.map(format_duration).unwrap_or_default(),
+            job.gpu_idle_seconds.filter(|seconds| *seconds > 0).map(format_duration).unwrap_or_default(),
             self.exit_code().map(|code| code.to_string()).unwrap_or_default(),
             self.reason().map(|reason| excerpt(&reason, UNTRUSTED_LINE_CHARS_MAX)).unwrap_or_default(),
         ]
     }
 }
 
+/// `45s`, `12m`, `8h`, `9h5m` or `1d2h`, so that three such columns leave room for the others.
+fn format_duration(seconds: u32) -> String {
+    let (minutes, hours, days) = (seconds / 60 % 60, seconds / 3_600 % 24, seconds / 86_400);
+    match (days, hours, minutes) {
+        (0, 0, 0..=1) => format!("{seconds}s"),
+        (0, 0, _) => format!("{minutes}m"),
+        (0, _, 0) => format!("{hours}h"),
+        (0, ..) => format!("{hours}h{minutes}m"),
+        (_, 0, _) => format!("{days}d"),
+        _ => format!("{days}d{hours}h"),
+    }
+}
+
 /// `2 GPUs, 8 CPUs, 16.0 GiB`, or `-` for nothing.
-#[must_use]
-pub fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
+fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
     let count =
         |count: u16, noun: &str| (count > 0).then(|| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
     let parts =
@@ -281,4 +292,15 @@ pub fn format_json(rows: &[JobRow<'_>], list: &JobList) -> String {
         omitted_jobs: list.omitted_jobs,
     };
     serde_json::to_string(&json).expect("plain data serialises") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_at_most_two_units() {
+        let texts = [0, 119, 120, 3_599, 3_600, 32_700, 86_400, 93_659].map(format_duration);
+        assert_eq!(texts, ["0s", "119s", "2m", "59m", "1h", "9h5m", "1d", "1d2h"]);
+    }
 }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
 use crate::model::job_list::{HostJobs, JobTraits, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX};
+use crate::model::parse::hostlist::natural_order;
 
 /// The most jobs in a list, which keeps it within the size limit of a reply to a client.
 const LISTED_JOBS_MAX: usize = 2 * SNAPSHOT_JOBS_MAX;
@@ -82,7 +83,10 @@ impl JobListBuilder {
 
         let mut queues: BTreeMap<UserKey, Vec<JobSummary>> = BTreeMap::new();
         let mut ordered = Vec::with_capacity(jobs.len());
-        for (user, job) in jobs {
+        for (user, mut job) in jobs {
+            job.hosts.sort_by(|a, b| natural_order(a.as_str(), b.as_str()));
+            // An older client does not say how many hosts it has.
+            job.host_count = job.host_count.max(u16::try_from(job.hosts.len()).unwrap_or(u16::MAX));
             if job.state == JobState::Running || job.reason == Some(WaitReason::Starting) {
                 ordered.push(job);
             } else {

@@ -19,6 +19,9 @@ use crate::model::job::{JobList, JobState, JobSummary};
 /// The totals take at most this part of the screen.
 const TOTALS_HEIGHT_DIVISOR: usize = 3;
 
+/// The columns by which Left and Right move the jobs.
+const SIDEWAYS_STEP: usize = 20;
+
 /// The job list and its text.
 #[derive(Debug, Default)]
 pub(crate) struct JobsView {
@@ -29,11 +32,13 @@ pub(crate) struct JobsView {
     /// These two tables start with their headings, unless they are empty.
     totals: Vec<String>,
     jobs: Vec<String>,
+    table_width: usize,
     /// For each job, whether it waits.
     is_waiting: Vec<bool>,
     /// The typed filter and the number of host filters for which the text was made.
     rendered_filters: Option<(String, usize)>,
     first_row: usize,
+    first_column: usize,
     page_height: usize,
 }
 
@@ -46,7 +51,13 @@ impl JobsView {
     }
 
     pub(super) fn scroll(&mut self, key: KeyCode) {
-        self.first_row = self.first_row.saturating_add_signed(scroll_delta(key, self.page_height).unwrap_or(0));
+        match key {
+            KeyCode::Left => self.first_column = self.first_column.saturating_sub(SIDEWAYS_STEP),
+            KeyCode::Right => self.first_column += SIDEWAYS_STEP,
+            _ => {
+                self.first_row = self.first_row.saturating_add_signed(scroll_delta(key, self.page_height).unwrap_or(0))
+            }
+        }
     }
 
     /// The whole view as text.
@@ -60,6 +71,8 @@ impl JobsView {
     pub(super) fn draw(&mut self, listing: &Listing, area: Rect, theme: Theme, buffer: &mut Buffer) {
         self.render(listing);
         let (width, height) = (usize::from(area.width), usize::from(area.height));
+        self.first_column = self.first_column.min(self.table_width.saturating_sub(width));
+        let first_column = self.first_column;
         let (plain, bold) = (Style::new(), Style::new().add_modifier(Modifier::BOLD));
         let mut lines = vec![(self.title.as_str(), plain)];
         lines.extend(wrap(&self.notices, width).into_iter().map(|line| (line, theme.foreground(Color::Yellow))));
@@ -71,13 +84,15 @@ impl JobsView {
             lines.extend([("", plain), (heading.as_str(), bold)]);
             lines.extend(totals.iter().map(|line| (line.as_str(), plain)));
             lines.push((if shown_totals < self.totals.len() { &more_users } else { "" }, plain));
-            lines.push((jobs_heading.as_str(), bold));
+            lines.push((skip_chars(jobs_heading, first_column), bold));
         }
         self.page_height = height.saturating_sub(lines.len());
         self.first_row = self.first_row.min(self.is_waiting.len().saturating_sub(self.page_height));
         let rows = self.jobs.iter().skip(1).zip(&self.is_waiting).skip(self.first_row).take(self.page_height);
         let waiting = theme.foreground(Color::Cyan);
-        lines.extend(rows.map(|(line, is_waiting)| (line.as_str(), if *is_waiting { waiting } else { plain })));
+        lines.extend(
+            rows.map(|(line, is_waiting)| (skip_chars(line, first_column), if *is_waiting { waiting } else { plain })),
+        );
         for (y, (text, style)) in (area.y..area.bottom()).zip(lines) {
             draw_text(buffer, area.x, y, text, width, style);
         }
@@ -106,6 +121,7 @@ impl JobsView {
         let lines = |table: String| table.lines().map(str::to_owned).collect();
         self.totals = lines(jobs::format_totals(&jobs::totals_by_user(&rows), ColourStyle::Plain));
         self.jobs = lines(jobs::format_table(&rows, true, ColourStyle::Plain));
+        self.table_width = self.jobs.iter().map(|line| line.chars().count()).max().unwrap_or(0);
         self.is_waiting = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
         self.notices = jobs::notices(&list).iter().map(|notice| format!("Note: {notice}\n")).collect();
         let waiting = self.is_waiting.iter().filter(|is_waiting| **is_waiting).count();
@@ -120,6 +136,10 @@ impl JobsView {
         };
         self.rendered_filters = filters;
     }
+}
+
+fn skip_chars(line: &str, count: usize) -> &str {
+    line.char_indices().nth(count).map_or("", |(offset, _)| &line[offset..])
 }
 
 /// Whether lower-case `text` is the state of `job`, or part of its id, name, user or of one of its hosts.

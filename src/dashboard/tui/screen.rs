@@ -25,6 +25,7 @@ pub const KEY_HELP: &[(&str, &str)] = &[
     ("Enter", "Log in to the selected host"),
     ("s", "Show its details and history"),
     ("Tab", "Switch between hosts, GPUs and jobs"),
+    ("Left, Right", "Scroll the jobs sideways"),
     ("L", "Group by the next label"),
     ("/, \\, F4", "Filter by name, label, GPU model, user or --where expression"),
     ("Esc", "Clear tags and the typed filter, then command-line filters"),
@@ -337,7 +338,7 @@ impl Screen {
             InputMode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
             InputMode::Table | InputMode::Pager(..) if !self.status_message.is_empty() => self.status_message.clone(),
             InputMode::Table | InputMode::Pager(..) if self.listing.view == View::Jobs => {
-                "Up/Down/PgUp/PgDn scroll  / filter  Tab hosts  ? help  q quit".to_owned()
+                "Up/Down/Left/Right scroll  / filter  Tab hosts  ? help  q quit".to_owned()
             }
             InputMode::Table | InputMode::Pager(..) => {
                 let view = if self.listing.view == View::Hosts { "GPUs" } else { "jobs" };

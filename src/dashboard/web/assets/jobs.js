@@ -79,7 +79,13 @@ function jobColumns(jobs) {
  * @returns {Column<UserTotals>}
  */
 function totalsColumn(id, title, format = count) {
-  return { id: `total-${id}`, title, largestFirst: true, value: (user) => user[id], cell: (user) => format(user[id]) };
+  return {
+    id: `total-${id}`,
+    title,
+    largestFirst: true,
+    value: (user) => user[id],
+    cell: (user) => (user[id] ? format(user[id]) : "0"),
+  };
 }
 
 /** @type {Column<UserTotals>[]} */
