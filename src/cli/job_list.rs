@@ -1,4 +1,4 @@
-//! Fetches the job list for views that refresh, and adds the user's own name to the GPUs that they have reserved.
+//! Fetches the job list for views that refresh, and adds the user's own name to the GPUs that they use.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,7 +7,6 @@ use super::exit::{Exit, Failure};
 use super::host_query::HostQuery;
 use crate::client::HostTable;
 use crate::facts::Gpus;
-use crate::model::HostView;
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
 use crate::os::process::{privileges, processes};
@@ -41,7 +40,7 @@ impl JobListCache {
     }
 }
 
-/// The GPUs that this user has reserved. Hosts that do not share names report them only on request.
+/// The GPUs that this user has reserved or uses. Hosts that do not share names report them only on request.
 #[derive(Debug)]
 pub(crate) struct OwnGpus(JobListCache);
 
@@ -52,11 +51,7 @@ impl OwnGpus {
 
     /// Adds the user's name to those GPUs in `table`.
     pub fn add_name(&mut self, query: &HostQuery, table: &mut HostTable) -> Result<(), Failure> {
-        let has_unnamed_reservation = |host: &HostView| {
-            let gpus = Gpus::from_host_including_unusable(host).filter(|_| host.state.is_available());
-            gpus.is_some_and(|gpus| gpus.list.iter().any(|gpu| gpu.reserved && gpu.user_names.is_empty()))
-        };
-        if !table.hosts.iter().any(has_unnamed_reservation) {
+        if !table.hosts.iter().any(Gpus::has_unnamed_user) {
             return Ok(());
         }
         let list = match self.0.fetch(query) {
@@ -67,7 +62,7 @@ impl OwnGpus {
         let name = processes::user_name(privileges::current_uid());
         for host in &mut table.hosts {
             if let Some((_, slots)) = list.own_gpus.iter().find(|(name, _)| *name == host.name) {
-                Gpus::add_user_to_reserved(host, *slots, &name);
+                Gpus::name_user(host, *slots, &name);
             }
         }
         Ok(())

@@ -19,7 +19,7 @@ use super::files::ConfigFilesInUse;
 use super::gpu_marks::GpuMarks;
 use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
-use super::net::job_list::JobListService;
+use super::net::job_list::{HostUsers, JobListService};
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
 use super::notify;
@@ -126,7 +126,8 @@ impl CoreThread {
                     CoreCommand::ExternalFacts(source, facts) => self.record_external_facts(source, &facts),
                     CoreCommand::Reservation(call) => self.reservations.handle_call(&mut self.transport, call),
                     CoreCommand::ListJobs(call) => {
-                        job_lists.start(&self.transport.membership, call, self.shares_user_names())
+                        let (transport, mut users) = self.transport_and_users();
+                        job_lists.start(&transport.membership, call, &mut users);
                     }
                     CoreCommand::Drained(drain_record) => {
                         self.drain_record = drain_record;
@@ -161,8 +162,8 @@ impl CoreThread {
             self.run_housekeeping(&mut housekeeping);
             self.reservations.run(&mut self.transport);
             self.update_gpu_marks();
-            let shares_user_names = self.shares_user_names();
-            job_lists.run(&mut self.transport, shares_user_names);
+            let (transport, mut users) = self.transport_and_users();
+            job_lists.run(transport, &mut users);
             self.poll_sensors();
             while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
                 self.send_snapshot(request);
@@ -170,8 +171,9 @@ impl CoreThread {
         }
     }
 
-    fn shares_user_names(&self) -> bool {
-        self.settings.user_sharing.share_count && self.settings.user_sharing.share_names
+    fn transport_and_users(&mut self) -> (&mut Transport, HostUsers<'_>) {
+        let (sharing, marks, sensor) = (self.settings.user_sharing, &mut self.gpu_marks, &mut self.external_facts);
+        (&mut self.transport, HostUsers { sharing, marks, sensor })
     }
 
     /// The time until the next timer that needs a wake-up of its own.
@@ -196,8 +198,8 @@ impl CoreThread {
     }
 
     fn update_gpu_marks(&mut self) {
-        let shares_user_names = self.shares_user_names();
-        self.gpu_marks.update(&mut self.transport, shares_user_names);
+        let sharing = self.settings.user_sharing;
+        self.gpu_marks.update(&mut self.transport, sharing.share_count && sharing.share_names);
     }
 
     /// Starts a sample if one is due, and publishes a finished one.

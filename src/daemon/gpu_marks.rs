@@ -91,7 +91,7 @@ impl GpuMarks {
         }
         let reservation = |(slot, ForeignUse { uid, since, .. }): (&u8, &ForeignUse)| GpuReservation {
             gpus: 1 << slot,
-            user: uid.filter(|_| shares_user_names).and_then(|uid| self.names.get(uid)),
+            user: uid.and_then(|uid| self.names.get(uid)).filter(|_| shares_user_names),
             since: *since,
         };
         let reservations: Vec<GpuReservation> = self.foreign.iter().map(reservation).collect();
@@ -104,6 +104,12 @@ impl GpuMarks {
             (self.is_report_due, self.next_report) = (false, now.after(REPORT_INTERVAL_MIN));
             transport.handle_input(NodeInput::LocalStateChanged);
         }
+    }
+
+    /// The user and the slot mask of each GPU that a job of another network holds.
+    pub fn foreign_users(&mut self) -> impl Iterator<Item = (String, u32)> {
+        let names = &mut self.names;
+        self.foreign.iter().filter_map(|(slot, mark)| Some((names.get(mark.uid?)?, 1 << slot)))
     }
 
     /// When [`GpuMarks::update`] is next due.

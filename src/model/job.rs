@@ -305,7 +305,7 @@ pub struct JobList {
     pub hides_names: bool,
     /// The number of further jobs that did not fit in the list.
     pub omitted_jobs: u32,
-    /// The slot mask of the GPUs that the user has reserved on each host.
+    /// The slot mask of the GPUs that the user has reserved or uses on each host.
     pub own_gpus: Vec<(HostName, u32)>,
 }
 

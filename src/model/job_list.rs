@@ -15,7 +15,7 @@ pub enum JobScope {
     All,
     /// The jobs of the client's user.
     Own,
-    /// No jobs, only the GPUs that the client's user has reserved.
+    /// No jobs, only the GPUs that the client's user has reserved or uses.
     OwnGpus,
     /// All jobs, as a stranger may see them.
     Public,
@@ -77,7 +77,7 @@ pub struct Chunk {
 pub struct HostJobs {
     /// What the host has in total.
     pub capacity: Resources,
-    /// The slot mask of the GPUs that the viewer has reserved.
+    /// The slot mask of the GPUs that the viewer has reserved or uses.
     pub own_gpus: u32,
     /// The number of jobs beyond [`SNAPSHOT_JOBS_MAX`].
     pub omitted_jobs: u32,

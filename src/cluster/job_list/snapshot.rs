@@ -32,8 +32,8 @@ pub struct LocalJobs<'a> {
     pub shares_user_names: bool,
     /// The running and waiting jobs.
     pub jobs: Vec<LocalJob<'a>>,
-    /// The slot mask of each reservation, with its user.
-    pub reserved_gpus: Vec<(&'a str, u32)>,
+    /// The users of GPUs, each with a slot mask.
+    pub gpu_users: Vec<(&'a str, u32)>,
     /// Each user's current plus decayed share of this host.
     pub user_shares: BTreeMap<&'a str, f64>,
 }
@@ -70,10 +70,10 @@ impl LocalJobs<'_> {
             is_viewer: is_own(Some(name)),
             share_thousandths: self.user_shares.get(name).map_or(0, |share| (share * 1000.0).round() as u32),
         };
-        let own_reservations = self.reserved_gpus.iter().filter(|(user, _)| is_own(Some(user)));
+        let own_gpus = self.gpu_users.iter().filter(|(user, _)| is_own(Some(user)));
         HostJobs {
             capacity: self.capacity,
-            own_gpus: own_reservations.fold(0, |all, (_, mask)| all | mask),
+            own_gpus: own_gpus.fold(0, |all, (_, mask)| all | mask),
             omitted_jobs,
             users: names.into_iter().map(describe_user).collect(),
             groups: groups.into_iter().collect(),

@@ -201,7 +201,7 @@ fn ids(list: &JobList) -> Vec<u64> {
 
 fn two_users(shares_user_names: bool) -> LocalJobs<'static> {
     let jobs = vec![running(1, "alice", "bert", 20), waiting(2, "bobby", "secret", 10)];
-    LocalJobs { shares_user_names, reserved_gpus: vec![("alice", 1), ("bobby", 2)], ..host(jobs) }
+    LocalJobs { shares_user_names, gpu_users: vec![("alice", 1), ("bobby", 2)], ..host(jobs) }
 }
 
 #[test]

@@ -8,7 +8,10 @@ use super::transport::Transport;
 use crate::cluster::job_list::snapshot::{LocalJob, LocalJobs};
 use crate::cluster::job_list::{JobListEndpoint, Snapshots};
 use crate::cluster::membership::Membership;
-use crate::facts::{Gpus, SchedulingPolicy, host_view_from_row};
+use crate::config::daemon::UserSharingSettings;
+use crate::daemon::gpu_marks::GpuMarks;
+use crate::daemon::sensors::external::ExternalFacts;
+use crate::facts::{Gpus, HostFacts, SchedulingPolicy, host_view_from_row};
 use crate::model::job::{JobId, Resources};
 use crate::model::job_list::{HostJobs, JobListMessage, JobScope, JobTraits, Viewer};
 use crate::model::{Destination, HostName, HostView, Message, NodeId, Timestamp};
@@ -33,6 +36,26 @@ pub(crate) struct CollectedJobs {
     pub older_hosts: Vec<HostName>,
 }
 
+/// What the core thread knows about this host's users besides the ledger.
+#[derive(Debug)]
+pub(in crate::daemon) struct HostUsers<'a> {
+    pub sharing: UserSharingSettings,
+    pub marks: &'a mut GpuMarks,
+    pub sensor: &'a mut ExternalFacts,
+}
+
+impl HostUsers<'_> {
+    /// The users of GPUs that this network has not reserved, with slot masks. None without `share_presence`.
+    fn other_gpu_users(&mut self, now: Timestamp) -> Vec<(String, u32)> {
+        if !self.sharing.share_count {
+            return Vec::new();
+        }
+        let mut reading = HostFacts::default();
+        self.sensor.add_to_facts(now, &mut reading);
+        self.marks.foreign_users().chain(Gpus::user_masks(&reading)).collect()
+    }
+}
+
 #[derive(Debug)]
 struct PendingListing {
     reply: Sender<CollectedJobs>,
@@ -42,7 +65,7 @@ struct PendingListing {
 
 /// The protocol's state and the listings that wait for it.
 #[derive(Debug)]
-pub(crate) struct JobListService {
+pub(in crate::daemon) struct JobListService {
     endpoint: JobListEndpoint,
     listings: BTreeMap<u64, PendingListing>,
 }
@@ -62,19 +85,16 @@ impl JobListService {
         &mut self,
         membership: &Membership,
         ListingCall { viewer, reply }: ListingCall,
-        shares_user_names: bool,
+        users: &mut HostUsers<'_>,
     ) {
         let (now, number) = (clock::now(), entropy::random_u64());
         let mut collected = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
         let mut asked_hosts = Vec::new();
         for row in membership.node().host_table_rows(now, &[]) {
             let host = host_view_from_row(&row, now);
-            let has_reserved_gpus =
-                || Gpus::from_host(&host).is_some_and(|gpus| gpus.list.iter().any(|gpu| gpu.reserved));
             if host.id == membership.node().id() {
-                collected.local =
-                    Some((host.name, take_snapshot(now, membership, &viewer, number, shares_user_names).0));
-            } else if viewer.scope == JobScope::OwnGpus && !has_reserved_gpus() {
+                collected.local = Some((host.name, take_snapshot(now, membership, &viewer, number, users).0));
+            } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unnamed_user(&host) {
                 continue;
             } else if SchedulingPolicy::from_host(&host).is_none() {
                 collected.older_hosts.extend(host.state.is_available().then_some(host.name));
@@ -90,7 +110,7 @@ impl JobListService {
     }
 
     /// Handles the messages that have arrived, and runs the timers.
-    pub fn run(&mut self, transport: &mut Transport, shares_user_names: bool) {
+    pub fn run(&mut self, transport: &mut Transport, users: &mut HostUsers<'_>) {
         let now = clock::now();
         if transport.job_list_messages.is_empty() && self.deadline().is_none_or(|deadline| deadline > now) {
             return;
@@ -98,7 +118,7 @@ impl JobListService {
         let membership = &mut transport.membership;
         for (host, message) in std::mem::take(&mut transport.job_list_messages) {
             verify_before_long_transfer(now, membership, host, &message);
-            let snapshot = |viewer: &Viewer, number| take_snapshot(now, membership, viewer, number, shares_user_names);
+            let snapshot = |viewer: &Viewer, number| take_snapshot(now, membership, viewer, number, users);
             if let Some(reply) = self.endpoint.receive(now, host, message, snapshot) {
                 verify_before_long_transfer(now, membership, host, &reply);
                 membership.send(Destination::Member(host), Message::JobList(reply));
@@ -139,23 +159,24 @@ fn take_snapshot(
     membership: &Membership,
     viewer: &Viewer,
     query: u64,
-    shares_user_names: bool,
+    users: &mut HostUsers<'_>,
 ) -> (HostJobs, usize) {
     let (node, reservations) = (membership.node(), membership.reservations());
     let ledger = &reservations.ledger;
     let mut jobs: Vec<LocalJob<'_>> = ledger.held_jobs().map(|held| running_job(now, held, viewer)).collect();
-    if viewer.scope != JobScope::OwnGpus {
+    let mut other_gpu_users = Vec::new();
+    if viewer.scope == JobScope::OwnGpus {
+        other_gpu_users = users.other_gpu_users(now);
+    } else {
         jobs.extend(reservations.queue.waiting_jobs(now).map(waiting_job));
     }
+    let holders = ledger.held_jobs().filter_map(|held| Some((listed_user(&held, viewer)?, held.gpu_mask)));
     let job_count = jobs.len();
     let local_jobs = LocalJobs {
         capacity: node.row(now, node.id()).map(|row| capacity(&host_view_from_row(&row, now))).unwrap_or_default(),
-        shares_user_names,
+        shares_user_names: users.sharing.share_count && users.sharing.share_names,
         jobs,
-        reserved_gpus: ledger
-            .held_jobs()
-            .filter_map(|held| Some((listed_user(&held, viewer)?, held.gpu_mask)))
-            .collect(),
+        gpu_users: holders.chain(other_gpu_users.iter().map(|(name, mask)| (name.as_str(), *mask))).collect(),
         user_shares: ledger.user_shares().collect(),
     };
     (local_jobs.into_snapshot(viewer, query), job_count)

@@ -86,6 +86,10 @@ impl Gpu {
         }
     }
 
+    pub(super) fn has_unnamed_user(&self) -> bool {
+        (self.reserved || self.state() == GpuState::Busy) && self.user_names.is_empty()
+    }
+
     /// The memory that programs use.
     #[must_use]
     pub fn memory_used_bytes(&self) -> Option<u64> {

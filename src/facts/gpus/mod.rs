@@ -258,13 +258,25 @@ impl Gpus {
         Some(QueueState::from_host(host).waiting.max(capped.into()))
     }
 
-    /// Names `user` for the reserved GPUs of `host` that are in the mask `slots` and have no user yet.
-    pub fn add_user_to_reserved(host: &mut HostView, slots: u32, user: &str) {
+    /// The users in a sensor reading, each with a slot mask.
+    #[must_use]
+    pub fn user_masks(facts: &HostFacts) -> Vec<(String, u32)> {
+        let users = facts.report_facts.get(details::USERS_FACT_NUMBER).and_then(details::read_users);
+        users.into_iter().flatten().map(|(mask, name)| (name.to_owned(), mask.into())).collect()
+    }
+
+    /// Whether `host` is up and has a GPU that is reserved or busy, but names no user for it.
+    #[must_use]
+    pub fn has_unnamed_user(host: &HostView) -> bool {
+        let gpus = Self::from_host_including_unusable(host).filter(|_| host.state.is_available());
+        gpus.is_some_and(|gpus| gpus.list.iter().any(Gpu::has_unnamed_user))
+    }
+
+    /// Names `user` for those of these GPUs that are in the mask `slots`.
+    pub fn name_user(host: &mut HostView, slots: u32, user: &str) {
         let mut list = Self::from_host_including_unusable(host).unwrap_or_default().list;
-        for gpu in &mut list {
-            if gpu.reserved && slots & (1 << gpu.slot) != 0 && gpu.user_names.is_empty() {
-                gpu.user_names.push(user.to_owned());
-            }
+        for gpu in list.iter_mut().filter(|gpu| gpu.has_unnamed_user() && slots & (1 << gpu.slot) != 0) {
+            gpu.user_names.push(user.to_owned());
         }
         details::write_users(&list, usize::MAX, &mut host.further);
     }

@@ -5,12 +5,22 @@ use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
 use peermon::model::job::{JobId, JobRequest, Resources};
-use peermon::model::reservation::{JOBS_PER_REQUEST_MAX, ProcessToken, QueueRequest};
+use peermon::model::reservation::{HoldReservationRequest, JOBS_PER_REQUEST_MAX, ProcessToken, QueueRequest};
 use peermon::os::process::{privileges, processes};
 use peermon::wire::client::{FRAME_HEADER_LEN, Reply, Request, decode_reply, encode_request, reply_len};
 
 use super::fixture::Cluster;
 use crate::support::daemon::Host;
+
+fn exchange(host: &Host, request: &Request) -> Reply {
+    let mut stream = UnixStream::connect(host.socket()).unwrap();
+    stream.write_all(&encode_request(request)).unwrap();
+    let mut header = [0; FRAME_HEADER_LEN];
+    stream.read_exact(&mut header).unwrap();
+    let mut body = vec![0; reply_len(header).unwrap()];
+    stream.read_exact(&mut body).unwrap();
+    decode_reply(&body).unwrap()
+}
 
 /// Registers `count` waiting jobs of this process, oldest first.
 fn enqueue(host: &Host, count: u64) {
@@ -24,15 +34,9 @@ fn enqueue(host: &Host, count: u64) {
         age_seconds: 0,
         shape: 0,
     };
-    let mut stream = UnixStream::connect(host.socket()).unwrap();
     for jobs in (0..count).map(job).collect::<Vec<_>>().chunks(JOBS_PER_REQUEST_MAX) {
         let request = Request::Queue(QueueRequest::Enqueue(ProcessToken(1), jobs.to_vec()));
-        stream.write_all(&encode_request(&request)).unwrap();
-        let mut header = [0; FRAME_HEADER_LEN];
-        stream.read_exact(&mut header).unwrap();
-        let mut body = vec![0; reply_len(header).unwrap()];
-        stream.read_exact(&mut body).unwrap();
-        assert_eq!(decode_reply(&body), Ok(Reply::Ack));
+        assert_eq!(exchange(host, &request), Reply::Ack);
     }
 }
 
@@ -61,11 +65,24 @@ fn silent_host_is_named() {
 }
 
 #[test]
-fn own_name_appears_on_reserved_gpu() {
+fn older_clients_reservation_is_anonymous_but_own_in_gpus() {
     let cluster = Cluster::start(&[0, 2]);
-    let mut job = cluster.spawn("run --gpu 1", "echo started; cat");
-    job.first_line();
+    let (host, request) = (cluster.hosts[1].id(), 7);
+    let hold = HoldReservationRequest { host, request, acceptable_gpus: 1, count: 1, running_on: 1, age_seconds: 60 };
     let own = format!(r#""user_names":["{}"]"#, processes::user_name(privileges::current_uid()));
-    cluster.hosts[0].wait_until("gpus --json", |stdout| stdout.matches(&own).count() == 1);
-    assert_eq!(job.finish().code, Some(0));
+    cluster.hosts[0].wait_until("gpus --json", |stdout| {
+        exchange(&cluster.hosts[1], &Request::Hold(hold));
+        stdout.matches(&own).count() == 1
+    });
+    cluster.hosts[0].wait_for("jobs --all --json", r#""name":null,"user":null,"state":"running","hosts":["node2"]"#);
+}
+
+#[test]
+fn own_name_appears_on_gpu_used_without_reservation() {
+    let mut host = Host::new().with_gpus(1);
+    host.write("proc/nvml", "gpu NVIDIA_A100 40960 9000 90 0 0\nprocess C 4242 9000 train\n");
+    host.write("proc/4242/comm", "train\n");
+    host.start("node1");
+    let name = processes::user_name(privileges::current_uid());
+    host.wait_until("gpus", |stdout| stdout.contains("busy") && stdout.split_whitespace().any(|word| word == name));
 }
