@@ -105,7 +105,7 @@ impl ReservationEndpoint {
     }
 
     /// Handles an answer without details, or a wake-up, from `host`.
-    pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
+    fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
             (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {
                 self.events.extend(

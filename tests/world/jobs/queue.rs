@@ -2,7 +2,15 @@
 
 /// `./job NAME` records its start and locks its GPUs until its entry in `running` is removed.
 const HELPERS: &str = r#"
-mkdir -p "$LAB_DIR"
+# use_accounts: a system daemon does not start its own GPU sensor.
+use_accounts() {
+    mkdir -p "$LAB_DIR"
+    use_system_daemons
+    create_host() {
+        { eventually test -S "/run/peermon/$1.sock" && peermon sense --port "$1" --proc-root "$LAB_DIR/$1"; } &
+        disown
+    }
+}
 
 start_gpu_lab() {
     start_lab "$@"
@@ -45,7 +53,7 @@ fn run(script: &str) {
 #[test]
 fn newcomers_start_during_another_users_sweep() {
     run(r#"
-use_system_daemons
+use_accounts
 start_gpu_lab 2 2
 for _ in $(seq 28); do queue sweep as ada peermon run --gpu 1; done
 eventually started sweep 4
@@ -146,7 +154,7 @@ eventually started job 3
 #[test]
 fn login_to_another_account_charges_both_names() {
     run(r#"
-use_system_daemons
+use_accounts
 mkdir -p "$LAB_DIR/etc"
 printf '[host]\nmax_gpus_per_user = 1\n' >"$LAB_DIR/etc/peermon.toml"
 start_gpu_lab 3
