@@ -35,7 +35,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 const DAEMON_RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 /// The same if nothing shows that a daemon is installed or was running.
 const DAEMON_FIRST_START_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause between attempts to reach the daemon doubles, so that a thousand commands that start together do not overload it.
 const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RESTART_POLL_INTERVAL_MAX: Duration = Duration::from_secs(3);
 
 /// Converts the value of `--wait [TIME]`.
 pub(crate) fn to_wait_limit(wait: Option<Option<WaitTime>>) -> WaitLimit {
@@ -330,14 +333,15 @@ impl ReservationRequester {
         console: &Console,
         fetch: impl Fn() -> Result<HostTableReply, Failure>,
     ) -> Result<HostTableReply, Failure> {
-        let started = clock::now();
+        let (started, mut pause) = (clock::now(), RESTART_POLL_INTERVAL);
         loop {
             match fetch() {
                 Err(failure)
                     if failure.exit == Exit::NoDaemon && clock::now().since(started) < self.restart_timeout(query) =>
                 {
                     self.report_progress(failure.message, console);
-                    thread::sleep(RESTART_POLL_INTERVAL);
+                    thread::sleep(pause.min(self.restart_timeout(query).saturating_sub(clock::now().since(started))));
+                    pause = (pause * 2).min(RESTART_POLL_INTERVAL_MAX);
                 }
                 result => return result,
             }
