@@ -198,11 +198,19 @@ impl ReservationRequester {
         self.job.id
     }
 
-    /// Makes the checks of the first round, without queueing.
+    /// Makes the checks of a job's first round, without queueing.
     pub fn check_request(&mut self, query: &HostQuery, console: &Console) -> Result<HostTableReply, Failure> {
         let query = query.clone().including_busy_gpus();
-        let reply = self.fetch_first_table(&query, console, || query.fetch_and_print_warnings(console))?;
-        self.check_request_is_feasible(&query, &reply.table, console).map(|()| reply)
+        let mut reply = self.fetch_first_table(&query, console, || query.fetch_and_print_warnings(console))?;
+        loop {
+            self.check_request_is_feasible(&query, &reply.table, console)?;
+            if self.is_feasibility_known {
+                return Ok(reply);
+            }
+            // The daemon has just started, and may still find a suitable host.
+            thread::sleep(RESTART_POLL_INTERVAL);
+            reply = self.fetch_first_table(&query, console, || query.fetch_host_table())?;
+        }
     }
 
     pub fn host_count(&self) -> usize {

@@ -143,7 +143,9 @@ pub(crate) fn run(
                 launcher.exclude_host(host.id, failure);
             }
             _ => {
-                if reserver.host_count() > 1 || !has_run || signals.first_received_signal().is_some() {
+                // An older supervisor never takes over a grant without GPUs. That of a detached job is never older.
+                let may_be_unheld = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
+                if reserver.host_count() > 1 || !has_run || may_be_unheld || signals.first_received_signal().is_some() {
                     launcher.cancel_reservations(&mut reserver);
                 }
                 return Ok(status);
