@@ -50,6 +50,9 @@ END
     chown -R ada .
 }
 
+# log_in_for_each_job: turns the reuse of connections off.
+log_in_for_each_job() { echo 'ControlMaster no' >>$ADA/.ssh/config; }
+
 # submit OPTION... -- COMMAND...
 submit() { on 2 peermon run --detach "$@"; }
 

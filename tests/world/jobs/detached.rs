@@ -15,8 +15,7 @@ start_ada_network 1 0
 log_in() { as_ada ssh -tt node4 "cd '$PWD'; /mnt/peermon run -p 4 --detach --gpu 1 -- ./job $1 >id" && cat id; }
 first=$(log_in 0) second=$(log_in 3)
 eventually has_started $first
-eventually has_no '^ssh '
-eventually has_no '^sshd'
+eventually has_no '^ssh'
 for host in 3 4; do restart_daemon $host; done
 eventually reserved
 has_state 1 $first running
@@ -161,6 +160,7 @@ grep -q 'timed out' $LAB_DIR/stderr.log
 fn password_login_waits_in_the_foreground() {
     run(r#"
 start_ada_network 1
+log_in_for_each_job
 blocker=$(submit --gpu 1 -- ./job)
 eventually has_started $blocker
 start_sshd 3 -o PubkeyAuthentication=no
@@ -171,6 +171,7 @@ eventually grep -qs 'needs a password.*waits until the job has started' screen
 eventually grep -q 'waiting:' screen
 touch finish
 wait $!
+grep -q "Accepted password" $LAB_DIR/sshd-3.log
 ends_with 5 "$(<id)"
 "#);
 }

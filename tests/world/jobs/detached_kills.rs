@@ -8,6 +8,7 @@ use super::detached::run;
 /// The step is `login`, or the frame that a relay around ssh holds back.
 const KILL_SCRIPT: &str = r#"
 start_ada_network 1
+log_in_for_each_job
 cat >/tmp/bin/relay <<'END'
 #!/usr/bin/python3
 import os, subprocess, sys, threading, time
