@@ -5,7 +5,7 @@ use super::detached::run;
 /// `kill_each STEP STATES PATTERN...` submits a job for each pattern, pauses it at the step and kills the matching processes.
 /// The job must end in one of the states, start at most once and release its GPU.
 ///
-/// The step is `login`, or the frame that a relay around ssh holds back.
+/// The step is `login`, or the frame that a relay around ssh holds back. A `Ready` that outlives its sender loses the job.
 const KILL_SCRIPT: &str = r#"
 start_ada_network 1
 log_in_for_each_job
@@ -97,8 +97,8 @@ fn job_survives_kills_during_its_login() {
 fn job_survives_kills_before_start_is_recorded() {
     run(&format!(
         "{KILL_SCRIPT}{}",
-        "kill_each Ready 'done|lost' '^ssh ' '^sshd' 'hold supervise$'
-         kill_each Ready done 'hold runner' 'hold launch' 'bin/relay' '^/mnt/peermon hold supervise-detached' 'hold watch'"
+        "kill_each Ready done 'hold runner' 'hold launch' 'bin/relay' 'hold watch'
+         kill_each Ready 'done|lost' '^ssh ' '^sshd' 'hold supervise$' '^/mnt/peermon hold supervise-detached'"
     ));
 }
 

@@ -31,6 +31,7 @@ static LOG: OnceLock<File> = OnceLock::new();
 static LOG_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 static IS_START_PERMITTED: AtomicBool = AtomicBool::new(false);
+static HAS_CALLER_LEFT: AtomicBool = AtomicBool::new(false);
 static IS_DETACHED: AtomicBool = AtomicBool::new(false);
 
 pub(super) enum Event {
@@ -90,6 +91,10 @@ pub(super) fn log_error() -> Option<&'static io::Error> {
 
 pub(super) fn is_start_permitted() -> bool {
     IS_START_PERMITTED.load(Ordering::SeqCst)
+}
+
+pub(super) fn has_caller_left() -> bool {
+    HAS_CALLER_LEFT.load(Ordering::SeqCst)
 }
 
 /// Closes the channel. The log becomes the error stream, to which the holder writes its notices.
@@ -165,5 +170,6 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
             }
         }
     }
+    HAS_CALLER_LEFT.store(true, Ordering::SeqCst);
     Event::Disconnected
 }

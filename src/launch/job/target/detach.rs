@@ -65,17 +65,31 @@ impl DetachedJob {
         channel::detach();
     }
 
-    /// Records the end of a job whose command could not be started, unless the caller may still try elsewhere.
-    pub fn record_failed_start(self, end: &JobEnd, signal: Option<Signal>) {
-        let is_own = |progress| matches!(progress, Progress::Started(start) if start.owner == self.start.owner);
-        if channel::is_start_permitted() || self.callers_store.progress(self.record.id).is_ok_and(is_own) {
+    /// Records the end of a job whose command was not started, unless the caller may still try elsewhere. Returns whether to
+    /// report `end`. An interruption is not the job's fault, so the caller gets a broken connection, which it may retry.
+    pub fn handle_failed_start(self, end: &JobEnd, signal: Option<Signal>) -> bool {
+        if channel::is_start_permitted() {
             self.record_end(end, signal);
+            return true;
         }
+        let is_own = |progress| matches!(progress, Progress::Started(start) if start.owner == self.start.owner);
+        let is_recorded = self.callers_store.progress(self.record.id).is_ok_and(is_own);
+        if is_recorded && signal.is_some() {
+            self.record_end(end, signal);
+        } else if is_recorded {
+            let message = "its launch was interrupted, and the command never ran";
+            self.write_end(End::now(JobState::Lost, None, Some(message.to_owned())));
+        }
+        !channel::has_caller_left() && signal.is_none_or(|signal| signal == CANCEL_SIGNAL)
     }
 
     /// `signal` is the first that the supervisor itself received.
-    pub fn record_end(mut self, end: &JobEnd, signal: Option<Signal>) {
-        let mut end = self.describe_end(end, signal);
+    pub fn record_end(self, end: &JobEnd, signal: Option<Signal>) {
+        let end = self.describe_end(end, signal);
+        self.write_end(end);
+    }
+
+    fn write_end(mut self, mut end: End) {
         if let (Some(message), None) = (&end.message, &self.store) {
             channel::write_notice_to_log(message);
         }

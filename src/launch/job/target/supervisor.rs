@@ -82,10 +82,8 @@ pub(crate) fn supervise() -> io::Result<()> {
     let StartedJob { pid, variables, streams } = match setup::start(&spec, &sender, &events) {
         Ok(job) => job,
         Err(end) => {
-            if let Some(job) = detached {
-                job.record_failed_start(&end, ending_signal());
-            }
-            return report_end(end);
+            let should_report = detached.is_none_or(|job| job.handle_failed_start(&end, ending_signal()));
+            return if should_report { report_end(end) } else { Ok(()) };
         }
     };
     let Streams { input, output, errors, output_stream_paths: output_names } = streams;
