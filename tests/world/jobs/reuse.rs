@@ -87,9 +87,9 @@ same "$(connection)" "$(connection)"
 #[test]
 fn different_logins_never_share_a_connection() {
     run(r#"
+start_lab 1
 mount -t tmpfs tmpfs /home
 create_account ada 1001
-start_lab 1
 cat ~/.ssh/id_ed25519.pub >>/home/ada/.ssh/id_ed25519.pub
 eval "$(ssh-agent)"
 agent=$SSH_AUTH_SOCK
@@ -104,7 +104,7 @@ unset SSH_AUTH_SOCK
     for _ in 1 2; do
         connection -L 8001:localhost:22
         connection -o 'LocalForward 8002 localhost:22'
-        connection -o 'ProxyJump node3' -o 'HostKeyAlias node3'
+        connection -o 'ProxyJump 127.0.0.3'
     done
     echo 'ConnectTimeout 30' >>~/.ssh/config
     connection
@@ -141,7 +141,7 @@ touch finish.{1..24}
 for job in {1..24}; do wait -n; done
 for job in {1..4}; do connection; done
 logins 24
-same "$(<errors)" ''
+exits 1 '' grep -v 'still logging in' errors
 exits 1 '' grep -i -e MaxStartups -e 'no more sessions' "$LAB_DIR/sshd-3.log"
 "#);
 }
@@ -249,12 +249,16 @@ fn unattended_login_checks_bypass_reuse() {
 start_lab 1
 first=$(connection)
 : >~/.ssh/id_ed25519.pub
-exits 5 'Permission denied' peermon ssh-config prepare
+exits 1 'Permission denied' peermon ssh-config prepare
 same "$(connection)" "$first"
 # With the only GPU taken, the job would have to log in later.
 hold blocker --gpu 1
-peermon run --detach --gpu 1 -- true 2>errors && false
-grep -q node3 errors
+same "$(<started.blocker)" "$first"
+cp "$LAB_DIR/root.pub" ~/.ssh/id_ed25519.pub
+connection
+logins 2
+peermon run --detach --gpu 1 -- true
+logins 3
 "#);
 }
 

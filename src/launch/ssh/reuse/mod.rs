@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, iter};
 
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::unistd::{Uid, User};
 
 use super::command::{LoginSettings, SshCommand};
@@ -94,7 +93,7 @@ impl ConnectionReuse {
             if let Some((slot, master)) = take_idle()? {
                 return Ok(Ok(PooledConnection { slot, master: Some(master) }));
             }
-            if is_sharing_turned_off(&ssh, &files)? {
+            if is_sharing_turned_off(&ssh, &files, pool.create_unnamed_file()?)? {
                 return Ok(Err("the ssh configuration turns connection sharing off"));
             }
             pool.take_empty(&key, take_idle).map(|(slot, master)| Ok(PooledConnection { slot, master }))
@@ -160,14 +159,13 @@ fn read_config_files(login: &LoginSettings) -> Vec<Vec<u8>> {
 
 /// `ssh -G` prints the same for `ControlMaster no` and `ControlPath none` as for no setting. So this appends other values to
 /// the configuration `files`: ssh uses the first value that it finds.
-fn is_sharing_turned_off(ssh: &SshCommand, files: &[Vec<u8>]) -> io::Result<bool> {
-    let mut text = File::from(memfd_create(c"ssh_config", MFdFlags::MFD_CLOEXEC)?);
+fn is_sharing_turned_off(ssh: &SshCommand, files: &[Vec<u8>], mut scratch: File) -> io::Result<bool> {
     for file in files {
-        text.write_all(file)?;
-        text.write_all(b"\nHost *\n")?;
+        scratch.write_all(file)?;
+        scratch.write_all(b"\nHost *\n")?;
     }
-    writeln!(text, "ControlMaster auto\nControlPath {UNSET_PATH}")?;
+    writeln!(scratch, "ControlMaster auto\nControlPath {UNSET_PATH}")?;
     let mut command = ssh.clone().with_flag("-G").with_flag("-F").with_flag("/dev/stdin").into_std_command();
-    let config = EffectiveConfig::from_command_with_input(&mut command, text.into());
+    let config = EffectiveConfig::from_command_with_input(&mut command, scratch.into());
     Ok(!(config.values("controlmaster").eq(["auto"]) && config.values("controlpath").eq([UNSET_PATH])))
 }

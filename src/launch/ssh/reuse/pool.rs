@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -13,6 +14,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 
 use super::control::ControlClient;
+use crate::os::entropy;
 use crate::os::fs::runtime::{self, SocketAccess};
 use crate::os::process::privileges;
 
@@ -23,7 +25,7 @@ const CONNECTION_LIFETIME: Duration = Duration::from_secs(10 * 60);
 const LOGINS_IN_PROGRESS_MAX: usize = 8;
 
 /// If none of the logins in progress ends for this long, they are not waited for. Each may be waiting for this process.
-const STALLED_LOGINS_TIMEOUT: Duration = Duration::from_secs(5);
+const STALLED_LOGINS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The first and the longest pause while waiting for other logins.
 const INITIAL_PAUSE: Duration = Duration::from_millis(20);
@@ -37,6 +39,13 @@ impl Pool {
         let directory = PathBuf::from(format!("/tmp/peermon-ssh-{}", privileges::current_uid()));
         runtime::ensure_dir(&directory, SocketAccess::Private, None).map_err(io::Error::other)?;
         Ok(Self(directory))
+    }
+
+    /// A private file that disappears when it is closed.
+    pub fn create_unnamed_file(&self) -> io::Result<File> {
+        let path = self.0.join(format!("{:016x}", entropy::random_u64()));
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+        fs::remove_file(path).map(|()| file)
     }
 
     /// Takes an idle connection that has `key`, if there is one.
