@@ -21,6 +21,8 @@ fn job_batch_survives_sshd_outage() {
     run(&format!(
         "start_lab 1 1{SWEEP_SCRIPT}{}",
         r#"
+# Open connections would outlast the outage.
+echo 'ControlMaster no' >>~/.ssh/config
 outage() {
     stop_sshd 3
     stop_sshd 4
