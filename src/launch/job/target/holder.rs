@@ -152,6 +152,10 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
             break;
         }
     }
+    if holder.config.daemon.is_none() {
+        // Only a held grant can be released, and one for --mem-free would otherwise delay the next job by a minute.
+        holder.renew();
+    }
     holder.release();
     Ok(())
 }
