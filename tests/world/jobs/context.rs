@@ -115,8 +115,9 @@ kill -HUP "$(pgrep -f '^peermon run -t')"
 shows 'received SIGHUP; stopping the job on node3'
 shows 'status 129'
 eventually cmp -s before after
-keys 'clear; TERM=vt220 peermon run -t --export minimal -- printenv TERM'
+keys 'clear; TERM=vt220 peermon run -t --export minimal -- printenv TERM; echo "ended with $?"'
 shows '^vt220'
+shows 'ended with 0'
 keys 'clear; peermon run -t -- pyhton; echo "status $?"'
 shows 'status 127'
 keys 'clear; peermon run -- python3 -c "import time; print(6 * 7); time.sleep(300)"'

@@ -53,6 +53,8 @@ eventually has_hosts 2 --where 'load < 1'
 exits 0 'no current peermon on node4' peermon run -n 2 -- hostname >output
 same "$(sort output)" $'node3: node3\nnode5: node5'
 rm ~/.bashrc
+# An open connection would outlast its sshd's listener.
+echo 'ControlMaster no' >>~/.ssh/config
 kill "$(</tmp/lab/5/sshd)"
 exits 125 'node5 does not accept ssh' peermon run -n 3 --gpu 1 --wait 5 -- touch started
 same "$(peermon run -n 2 --gpu 1 --wait 30 -- hostname | sort)" $'node3: node3\nnode4: node4'

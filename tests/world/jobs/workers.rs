@@ -278,6 +278,8 @@ exits 125 'at least 1' peermon workers -n 0 -- worker
 exits 125 "'load'" peermon workers -n 1 --where 'laod < 1' -- worker
 exits 125 '-o Port=22' peermon workers -n 1 -p 22 -- worker
 exits 125 'No space left' peermon workers -n 1 --nice 0 -- yes >/dev/full
+# An open connection would outlast its sshd's listener.
+echo 'ControlMaster no' >>~/.ssh/config
 kill "$(</tmp/lab/4/sshd)"
 same "$(peermon workers -n 2 --nice 0 -- yes | head -n 1)" 'node3: y'
 # The host is handed back even if nothing reads the output.
