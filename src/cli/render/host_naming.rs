@@ -1,5 +1,5 @@
 //! Decides how to write a host in a host file so that the launcher reaches it: by name if the name resolves to that
-//! host alone, otherwise by address. `docs/reference.md` has the table of names and launchers.
+//! host alone, otherwise by address. peermon-mpigen(1) has the rules for each launcher.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
