@@ -84,9 +84,17 @@ fn dns_page_has_valid_commands_and_links() {
 
 #[test]
 fn user_pages_have_valid_commands() {
-    for name in
-        ["quickstart", "user-guide", "jobs", "integrations", "monitoring", "reference", "performance", "../CHANGELOG"]
-    {
+    for name in [
+        "quickstart",
+        "gpu-group",
+        "user-guide",
+        "jobs",
+        "integrations",
+        "monitoring",
+        "reference",
+        "performance",
+        "../CHANGELOG",
+    ] {
         check_mentioned_commands(&read_page(&format!("{name}.md")));
     }
 }
