@@ -79,12 +79,12 @@ impl GpuMarks {
         }
         let (now, ledger) = (clock::now(), &transport.membership.reservations().ledger);
         let (state, age) = (ledger.granted_gpus(), now.since(self.probed_at));
-        let is_due = age >= IDLE_PROBE_INTERVAL || age >= BUSY_PROBE_INTERVAL && wanted_gpus(transport) != 0;
+        let is_due = age >= IDLE_PROBE_INTERVAL || age >= BUSY_PROBE_INTERVAL && ledger.wanted_gpus() != 0;
         if !is_due && state == self.ledger_state {
             return;
         }
         (self.ledger_state, self.probed_at) = (state, now);
-        if let Err(error) = self.mark_and_probe(now, wanted_gpus(transport))
+        if let Err(error) = self.mark_and_probe(now, ledger.wanted_gpus())
             && !std::mem::replace(&mut self.has_logged_failure, true)
         {
             warn!("cannot mark GPUs, so other networks on this machine may reserve the same ones: {error}");
@@ -114,7 +114,8 @@ impl GpuMarks {
 
     /// When [`GpuMarks::update`] is next due.
     pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
-        let is_awaited = !self.next_marks.is_empty() || !self.foreign.is_empty() && wanted_gpus(transport) != 0;
+        let ledger = &transport.membership.reservations().ledger;
+        let is_awaited = !self.next_marks.is_empty() || !self.foreign.is_empty() && ledger.wanted_gpus() != 0;
         is_awaited.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
     }
 
@@ -166,9 +167,4 @@ impl GpuMarks {
         };
         Ok(rival.map(|kind| (kind, None)))
     }
-}
-
-/// The mask of the GPUs that waiting requests may need.
-fn wanted_gpus(transport: &Transport) -> u32 {
-    if transport.membership.reservations().ledger.waiting_count() > 0 { u32::MAX } else { 0 }
 }

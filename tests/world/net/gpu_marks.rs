@@ -130,9 +130,9 @@ open("bound", "w")
 time.sleep(120)' &
 rival=$!
 eventually test -e bound
-logins() { grep -c 'Accepted publickey for ada' $LAB_DIR/sshd-3.log; }
-tried_again() { [ "$(logins)" -ge $((before + 2)) ]; }
-before=$(logins)
+sessions() { grep -c 'Starting session: command for ada' $LAB_DIR/sshd-3.log; }
+tried_again() { [ "$(sessions)" -ge $((before + 2)) ]; }
+before=$(sessions)
 as ada peermon run --gpu 2 --wait 60 -- touch ran </dev/null &
 job=$!
 eventually tried_again

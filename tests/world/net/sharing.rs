@@ -44,7 +44,12 @@ fn colleague_runs_jobs_in_the_owners_queue() {
 exits 0 'peermon net join ada' as ada peermon net up node1 node2 --share bob
 exits 0 "ada's daemon chooses the hosts" as bob peermon net join ada
 eventually has_free_gpu bob
-exits 125 'node2' as bob peermon run --gpu 1 -- true
+# On node2, the same path has the same user id as bob's file, but there that is ada.
+as bob cp /mnt/peermon /tmp/peermon
+run_on node2 install -o ada /home/ada/.local/share/peermon/net/bin/peermon /tmp/peermon
+exits 125 'peermon net join ada node2' as bob /tmp/peermon run --gpu 1 -- true
+run_on node2 chown bob /tmp/peermon
+as bob /tmp/peermon run --gpu 1 -- true
 exits 0 'is on node2' as bob peermon net join ada node2
 same "$(as bob peermon run --gpu 1 -- sh -c 'echo $(id -un) $(id -u) $(uname -n) $ROCR_VISIBLE_DEVICES')" 'bob 4242 node2 0'
 

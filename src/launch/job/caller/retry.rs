@@ -68,3 +68,21 @@ impl StartFailureTracker {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn losing_resources_never_counts_as_a_failure() {
+        let mut tracker = StartFailureTracker::default();
+        let mut repeat = |end: fn(String) -> JobEnd| {
+            let outcome = JobOutcome::Ended(end(String::new()));
+            (0..=MAX_FAILED_TAKEOVERS)
+                .map(|_| tracker.record_and_classify_outcome(NodeId::from_u64(1), &outcome))
+                .collect::<Vec<_>>()
+        };
+        assert!(repeat(JobEnd::ResourcesTaken).iter().all(|failure| *failure == Some(StartFailure::Temporary)));
+        assert!(repeat(JobEnd::NotReserved).ends_with(&[Some(StartFailure::Temporary), None]));
+    }
+}

@@ -62,6 +62,13 @@ impl ReservationLedger {
         })
     }
 
+    /// The mask of the GPUs that waiting requests would accept.
+    #[must_use]
+    pub fn wanted_gpus(&self) -> u32 {
+        let requests = self.queue.active_requests().filter(|request| !request.is_placeholder);
+        requests.fold(0, |mask, request| mask | request.demand.fitting) & ALL_GPUS_MASK
+    }
+
     /// The sum of all grants.
     #[must_use]
     pub fn reserved_resources(&self) -> Resources {
