@@ -47,7 +47,7 @@ eventually has_free_gpu bob
 # On node2, the same path has the same user id as bob's file, but there that is ada.
 as bob cp /mnt/peermon /tmp/peermon
 run_on node2 install -o ada /home/ada/.local/share/peermon/net/bin/peermon /tmp/peermon
-exits 125 'peermon net join ada node2' as bob /tmp/peermon run --gpu 1 -- true
+exits 125 'no current peermon on node2' as bob /tmp/peermon run --gpu 1 -- true
 run_on node2 chown bob /tmp/peermon
 as bob /tmp/peermon run --gpu 1 -- true
 exits 0 'is on node2' as bob peermon net join ada node2

@@ -73,12 +73,9 @@ impl JobStatus {
                 fail(Exit::SshNotExecutable, format!("cannot execute {program} on {host}: {reason}"), "")
             }
             JobOutcome::NoSupervisor => {
-                let hint = match spec.shared_network_owner() {
-                    Some(owner) => format!("copy yours there with: peermon net join {owner} {host}"),
-                    None => "upgrade peermon on that host, or copy this executable to ~/.local/bin there".to_owned(),
-                };
+                let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
                 let purpose = if spec.detachment.is_some() { " that can keep a detached job" } else { "" };
-                fail(Exit::Failed, format!("found no current peermon on {host}{purpose}"), &hint)
+                fail(Exit::Failed, format!("found no current peermon on {host}{purpose}"), hint)
             }
             JobOutcome::NotConnected {
                 code: Some(EXIT_SSH_FAILED) | None,
