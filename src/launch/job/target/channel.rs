@@ -171,5 +171,6 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
         }
     }
     HAS_CALLER_LEFT.store(true, Ordering::SeqCst);
-    Event::Disconnected
+    // A detached job needs its caller only for the permission.
+    if LOG.get().is_some() && is_start_permitted() { Event::Contact } else { Event::Disconnected }
 }
