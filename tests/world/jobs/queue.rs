@@ -182,7 +182,7 @@ exits 125 '--memory exceeds the total memory' peermon run --memory 17G -- true
 }
 
 #[test]
-fn thousand_waiting_commands_stay_within_the_budget() {
+fn timing_thousand_waiters_stay_within_budget() {
     run(r#"
 start_gpu_lab 1 1
 for _ in $(seq 1002); do queue sweep peermon run --gpu 1; done
