@@ -177,6 +177,24 @@ ends_with 5 "$(<id)"
 }
 
 #[test]
+fn job_waiting_in_the_foreground_can_be_cancelled() {
+    run(r#"
+start_ada_network 1
+blocker=$(submit --gpu 1 -- ./job)
+eventually has_started $blocker
+start_sshd 3 -o PubkeyAuthentication=no
+rm -r $RECORDS/queue/node2/logins
+exits 143 'needs a password' submit --gpu 1 --name second -- ./job &
+is_listed() { on 2 peermon jobs | grep -q 'second *waiting'; }
+eventually is_listed
+on 2 peermon cancel second
+wait $!
+has_no 'hold launch'
+has_state 2 $blocker running
+"#);
+}
+
+#[test]
 fn forwarded_agent_is_used_only_in_the_foreground() {
     run(r#"
 start_ada_network 0 0

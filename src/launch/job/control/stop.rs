@@ -86,23 +86,25 @@ fn signal_until_unlisted(
     }
 }
 
-/// The process of a running job is its supervisor or holder, and that of a waiting job is the user's own command.
+/// The process of a running job is its supervisor or holder, and that of a waiting job is the user's own command or
+/// the launch process of a detached job.
 fn signal_job(process: &HostProcess, state: JobState) -> Result<(), &'static str> {
-    let is_waiting = state == JobState::Waiting;
-    if is_waiting && is_internal_process(process) {
+    let command_line = fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default();
+    let arguments: Vec<&[u8]> = command_line.split(|byte| *byte == 0).collect();
+    let signal = match (state, &arguments[..]) {
+        (JobState::Waiting, [_, b"hold", b"launch", ..]) => CANCEL_SIGNAL,
         // This is the runner, which serves all of the user's detached jobs.
-        return Err("its record was not found; cancel it on the submitting host");
-    }
-    if !process.signal(if is_waiting { Signal::SIGTERM } else { CANCEL_SIGNAL }) && process.is_running() == Some(true) {
+        (JobState::Waiting, [_, b"hold", ..]) => {
+            return Err("its record was not found; cancel it on the submitting host");
+        }
+        (JobState::Waiting, _) => Signal::SIGTERM,
+        _ => CANCEL_SIGNAL,
+    };
+    if !process.signal(signal) && process.is_running() == Some(true) {
         return Err("its process belongs to another account; use -l USER");
     }
     process.signal(Signal::SIGCONT);
     Ok(())
-}
-
-fn is_internal_process(process: &HostProcess) -> bool {
-    let arguments = fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default();
-    arguments.split(|byte| *byte == 0).nth(1) == Some(b"hold".as_slice())
 }
 
 pub(super) fn wait_for_exit<'a>(processes: impl IntoIterator<Item = &'a HostProcess>, deadline: Timestamp) {
