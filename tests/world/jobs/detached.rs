@@ -236,6 +236,26 @@ ran_once $ids
 }
 
 #[test]
+fn avoided_host_is_reported_and_tried_again() {
+    run(r#"
+start_ada_network 1 1
+blocker=$(submit --gpu 1 --exclude node4 -- ./job)
+eventually has_started $blocker
+start_sshd 4 -o PubkeyAuthentication=no
+id=$(submit --gpu 1 -- ./job)
+eventually grep -qs 'looking for another host' $RECORDS/$id/messages
+start_sshd 4
+exits 0 'avoiding a host: ssh to node4 failed' on 2 peermon jobs
+grep -q 'in a terminal' $LAB_DIR/stderr.log
+exits 1 '' has_started $id
+on 2 script -qec 'peermon jobs' screen
+grep -q 'will try again' screen
+eventually has_started $id
+same "$(<runs.$id)" node4
+"#);
+}
+
+#[test]
 fn kill_user_processes_requires_lingering() {
     run(r#"
 mount -t tmpfs tmpfs /var/lib

@@ -18,7 +18,7 @@ use crate::launch::ssh::unattended::AGENT_VAR;
 use crate::model::NodeId;
 use crate::os::fs::atomic_file;
 
-/// How long a check stays valid.
+/// How long a check stays valid, and a refusal counts as recent.
 const CHECK_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
 const CHECK_PREFIX: &str = "checked-";
@@ -47,11 +47,21 @@ impl LoginHistory {
         let prefix = format!("{REFUSAL_PREFIX}{}-", digest(ssh));
         let read = |name: String| {
             let host = NodeId::from_u64(name.strip_prefix(&prefix)?.parse().ok()?);
-            let text = fs::read_to_string(self.0.join(&name)).ok()?;
-            let (message, hint) = text.rsplit_once('\n')?;
-            Some((host, Failure::new(Exit::Network, message, hint)))
+            Some((host, self.read_refusal(&name)?))
         };
         self.names().filter_map(read).collect()
+    }
+
+    /// Every refusal, and whether it is recent.
+    pub fn all_refusals(&self) -> Vec<(Failure, bool)> {
+        let names = self.names().filter(|name| name.starts_with(REFUSAL_PREFIX));
+        names.filter_map(|name| Some((self.read_refusal(&name)?, self.is_recent(&name)))).collect()
+    }
+
+    fn read_refusal(&self, name: &str) -> Option<Failure> {
+        let text = fs::read_to_string(self.0.join(name)).ok()?;
+        let (message, hint) = text.rsplit_once('\n')?;
+        Some(Failure::new(Exit::Network, message, hint))
     }
 
     /// Also forgets the checks, so that the next submission notices the refusal.

@@ -24,7 +24,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::model::job::JobId;
 use logins::LoginHistory;
-use queue::{Listing, Queue};
+use queue::{Listing, Queue, RELAUNCH_SIGNAL};
 
 /// The waiting jobs of one submitting host that cannot start by themselves.
 pub(crate) struct Stalled {
@@ -63,6 +63,9 @@ pub(crate) fn withdraw(store: &Store, record: &JobRecord) {
 pub(crate) fn resume(store: &Store, console: &Console) {
     let queue = Queue::of_host(store, &this_host());
     let result = queue.list().map_err(queue.failure("read")).and_then(|listing| {
+        if !listing.waiting.is_empty() {
+            retry_refused_logins(&queue, console);
+        }
         let count = requeue_stalled(store, &queue, &listing)?;
         if count > 0 {
             runner::wake_or_start(store, &queue)?;
@@ -76,6 +79,28 @@ pub(crate) fn resume(store: &Store, console: &Console) {
             console.warn(format_args!("cannot resume the stalled jobs: {message}{separator}{hint}"));
         }
     }
+}
+
+/// Reports the hosts that waiting jobs avoid, and lets the jobs try them again. A script may poll, so without a terminal
+/// a recent refusal is not repeated.
+fn retry_refused_logins(queue: &Queue, console: &Console) {
+    let history = LoginHistory::of(queue);
+    let refusals = history.all_refusals();
+    for (Failure { message, hint, .. }, _) in &refusals {
+        let separator = if hint.is_empty() { "" } else { "; " };
+        console.warn(format_args!("waiting jobs have been avoiding a host: {message}{separator}{hint}"));
+    }
+    if refusals.is_empty() {
+        return;
+    }
+    if !console.is_stderr_terminal() && refusals.iter().any(|(_, is_recent)| *is_recent) {
+        return console.info("to try again now, run 'peermon jobs' in a terminal");
+    }
+    history.start_afresh();
+    if let Some(runner) = queue.runner() {
+        runner.signal(RELAUNCH_SIGNAL);
+    }
+    console.info("the waiting jobs will try again");
 }
 
 /// Makes the stalled jobs wait again, and returns their number. The caller then wakes or starts the runner.

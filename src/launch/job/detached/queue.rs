@@ -27,6 +27,9 @@ use crate::os::fs::atomic_file;
 /// Makes the runner read the queue again.
 pub(super) const WAKE_SIGNAL: Signal = Signal::SIGUSR1;
 
+/// Makes the runner replace its launch processes, which remember the hosts that refused them.
+pub(super) const RELAUNCH_SIGNAL: Signal = Signal::SIGUSR2;
+
 const STALLED_SUFFIX: &str = ".stalled";
 const REASON_SUFFIX: &str = ".reason";
 const RUNNER_FILE: &str = "runner";

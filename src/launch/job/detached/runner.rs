@@ -17,7 +17,7 @@ use nix::unistd::setsid;
 use signal_hook::iterator::Signals;
 
 use super::logins::LoginHistory;
-use super::queue::{Queue, WAKE_SIGNAL};
+use super::queue::{Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
 use super::slots::{self, Candidate};
 use super::submission::{SavedDaemon, age, aged_request};
 use crate::cli::exit::{Exit, Failure};
@@ -89,9 +89,10 @@ pub(crate) fn run(store: Store) -> io::Result<()> {
     background::close_inherited_files();
     setsid()?;
     let (sender, events) = unbounded();
-    let mut signals = Signals::new([WAKE_SIGNAL as i32, Signal::SIGCHLD as i32])?;
+    let mut signals = Signals::new([WAKE_SIGNAL as i32, RELAUNCH_SIGNAL as i32, Signal::SIGCHLD as i32])?;
     let signal_sender = sender.clone();
-    thread::spawn(move || signals.forever().try_for_each(|_| signal_sender.send(Event::Wake)));
+    let to_event = |signal| if signal == RELAUNCH_SIGNAL as i32 { Event::Relaunch } else { Event::Wake };
+    thread::spawn(move || signals.forever().map(to_event).try_for_each(|event| signal_sender.send(event)));
     let mut runner = Runner {
         queue: Queue::of_host(&store, &this_host()),
         store,
@@ -126,8 +127,14 @@ pub(crate) fn run(store: Store) -> io::Result<()> {
         runner.assign_launches(&turns);
         thread::sleep(PASS_INTERVAL_MIN);
         for event in events.recv_timeout(POLL_INTERVAL).into_iter().chain(events.try_iter()) {
-            if let Event::Subscribed(daemon) = event {
-                runner.daemons.entry(daemon).or_default().is_stale = true;
+            match event {
+                Event::Wake => {}
+                Event::Relaunch => {
+                    for id in runner.jobs.keys().copied().collect::<Vec<_>>() {
+                        runner.release_launch(id);
+                    }
+                }
+                Event::Subscribed(daemon) => runner.daemons.entry(daemon).or_default().is_stale = true,
             }
         }
     }
@@ -136,6 +143,7 @@ pub(crate) fn run(store: Store) -> io::Result<()> {
 
 enum Event {
     Wake,
+    Relaunch,
     /// The daemon may have restarted.
     Subscribed(SavedDaemon),
 }
