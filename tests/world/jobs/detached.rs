@@ -133,6 +133,24 @@ eventually all_ended pid.*
 }
 
 #[test]
+fn host_without_the_directory_is_skipped() {
+    run(r#"
+PRIVATE_HOMES=4 start_ada_network 1 1
+as_ada mkdir $ADA/kept $ADA/removed
+blocker=$(submit --gpu 1 --exclude node4 -- ./job)
+eventually has_started $blocker
+kept=$(submit --gpu 1 --chdir $ADA/kept -- hostname) removed=$(submit --gpu 1 --chdir $ADA/removed -- true)
+eventually grep -qs 'on node4.*looking for another host' $RECORDS/$kept/messages
+rmdir $ADA/removed
+touch finish
+ends_with 0 $kept
+same "$(on 2 peermon logs $kept)" node3
+ends_with 125 $removed
+grep -q 'cannot change to directory' $LAB_DIR/stderr.log
+"#);
+}
+
+#[test]
 fn mistakes_fail_at_submission() {
     run(r#"
 start_ada_network 1

@@ -70,6 +70,7 @@ pub(crate) fn run(
 ) -> Result<JobStatus, Failure> {
     let monitor = Arc::new(HostMonitor::new(launcher.query.clone()));
     let (mut start_failures, mut failed_logins) = (StartFailureTracker::default(), Vec::<Failure>::new());
+    let mut missing_directories = Vec::<Failure>::new();
     loop {
         for (host, failure) in observer.refused_logins() {
             if !failed_logins.contains(&failure) {
@@ -85,6 +86,9 @@ pub(crate) fn run(
             // No other host is eligible.
             Err(failure) if failed_logins.contains(&failure) => {
                 return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
+            }
+            Err(failure) if missing_directories.contains(&failure) => {
+                return Ok(JobStatus { code: Exit::WrapperFailed as i32, failure: Some(failure) });
             }
             result => result?,
         };
@@ -117,6 +121,10 @@ pub(crate) fn run(
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
         let is_stale = matches!(outcome, JobOutcome::StaleConnection);
+        // Nobody sees a detached job fail, so one host without the directory would use up the whole queue.
+        let may_find_directory = matches!(outcome, JobOutcome::Ended(JobEnd::NoDirectory(_)))
+            && plan.spec.detachment.is_some()
+            && missing_directories.len() + 1 < MAX_FAILED_LOGINS;
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.
             JobOutcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
@@ -133,6 +141,10 @@ pub(crate) fn run(
         match (start_failure, status.failure.clone()) {
             (_, Some(_)) if is_stale => {
                 launcher.reuse.iter_mut().for_each(|reuse| reuse.takes_idle_connections = false)
+            }
+            (_, Some(failure)) if may_find_directory && signals.first_received_signal().is_none() => {
+                missing_directories.push(failure.clone());
+                launcher.exclude_host(host.id, failure);
             }
             (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
                 launcher.postpone_host(host.id, failure)
