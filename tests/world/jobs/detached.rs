@@ -160,6 +160,7 @@ exits 127 'command not found on node3' submit -- no-such-program
 exits 126 'cannot execute' submit -- /etc/passwd
 exits 125 'cannot write the log /etc/log' submit --log /etc/log -- true
 same "$(on 2 peermon jobs --json | grep -c '"id"')" 0
+ends_with 0 "$(submit --wait 0 -- true)"
 # A loop logs in once, and a remembered login hides no mistake.
 blocker=$(submit --gpu 1 -- ./job)
 eventually has_started $blocker

@@ -43,7 +43,8 @@ pub(crate) fn submit(
     if submission.has_coordinator() {
         precheck::check_coordinator_log(&submission.record.log)?;
     }
-    if wait_limit != WaitLimit::None {
+    // A job that may not wait would expire in the queue before its first attempt.
+    if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
         match precheck::check(&submission.record, &mut plan, &mut launcher, &table, &LoginHistory::of(&queue))? {
             Verdict::Unattended => return enqueue(&submission.into_unattended(), &store, &queue, &console).map(|()| 0),
             Verdict::NeedsUser(host) => {
