@@ -388,6 +388,22 @@ job_field 2 $id reason | grep -q 'the log is incomplete: No space left'
 }
 
 #[test]
+fn job_commands_delete_abandoned_environments() {
+    run(r#"
+start_ada_network 0
+id=$(submit -- true)
+ends_with 0 $id
+eventually has_no 'hold runner'
+# What a crash leaves just after a start, and just before a record is created.
+cd $RECORDS/queue/node2
+touch $id bbbbbbbb
+touch -d '1 hour ago' aaaaaaaa
+on 2 peermon jobs
+same "$(echo ????????)" bbbbbbbb
+"#);
+}
+
+#[test]
 fn submission_above_the_limit_is_refused() {
     run(r#"
 start_ada_network 1

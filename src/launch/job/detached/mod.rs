@@ -19,7 +19,7 @@ use std::io;
 
 pub(crate) use submission::Submission;
 
-use super::records::{JobRecord, Progress, Store, this_host};
+use super::records::{JobRecord, Store, this_host};
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::model::job::JobId;
@@ -105,7 +105,7 @@ fn retry_refused_logins(queue: &Queue, console: &Console) {
 
 /// Makes the stalled jobs wait again, and returns their number. The caller then wakes or starts the runner.
 fn requeue_stalled(store: &Store, queue: &Queue, listing: &Listing) -> Result<usize, Failure> {
-    let can_start = |id: &&JobId| store.read(**id).is_ok() && matches!(store.progress(**id), Ok(Progress::Waiting));
+    let can_start = |id: &&JobId| queue.check_waiting(store, **id).unwrap_or(false);
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let abandoned = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };
     if stalled.len() + abandoned > 0 {

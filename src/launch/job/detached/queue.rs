@@ -15,12 +15,13 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::submission::Submission;
+use super::submission::{Submission, age};
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::records::{HostProcess, Store};
+use crate::launch::job::records::{HostProcess, Progress, RecordError, Store};
 use crate::model::job::JobId;
 use crate::os::fs::atomic_file;
 
@@ -29,6 +30,9 @@ pub(super) const WAKE_SIGNAL: Signal = Signal::SIGUSR1;
 
 /// Makes the runner replace its launch processes, which remember the hosts that refused them.
 pub(super) const RELAUNCH_SIGNAL: Signal = Signal::SIGUSR2;
+
+/// After this long without a record, a saved job belongs to a submitter that was killed.
+const SUBMISSION_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 const STALLED_SUFFIX: &str = ".stalled";
 const REASON_SUFFIX: &str = ".reason";
@@ -115,6 +119,22 @@ impl Queue {
         for suffix in ["", STALLED_SUFFIX, REASON_SUFFIX] {
             let _ = fs::remove_file(self.file(id, suffix));
         }
+    }
+
+    /// Whether the job's record says that it waits. A job that can never start is removed, with its saved environment.
+    pub fn check_waiting(&self, store: &Store, id: JobId) -> Result<bool, RecordError> {
+        match store.read(id).and_then(|_| store.progress(id)) {
+            Ok(Progress::Waiting) => return Ok(true),
+            Ok(Progress::Started(_) | Progress::Ended(..)) => self.remove(id),
+            Err(RecordError::Missing) => {
+                let saved = fs::metadata(self.file(id, "")).and_then(|metadata| metadata.modified());
+                if saved.is_ok_and(|saved| age(saved) >= SUBMISSION_TIMEOUT) {
+                    self.remove(id);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(false)
     }
 
     /// Sets a waiting job aside. On a full disk only the reason is lost.

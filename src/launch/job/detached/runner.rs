@@ -3,7 +3,7 @@
 //! There is no lock. The latest runner to register itself stays, and the job records keep two from starting the same job.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -25,7 +25,7 @@ use crate::client::notifications::Subscription;
 use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
 use crate::launch::job::caller::status::io_failure;
-use crate::launch::job::records::{End, HostProcess, Progress, RecordError, Store, this_host};
+use crate::launch::job::records::{End, HostProcess, Progress, Store, this_host};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
 use crate::os::process::background;
@@ -41,9 +41,6 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longer than the daemon keeps a silent connection.
 const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// After this long without a record, a saved job belongs to a submitter that was killed.
-const SUBMISSION_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// A job stalls when its launch process has died this often.
 const CRASHES_MAX: u8 = 3;
@@ -222,20 +219,8 @@ impl Runner {
 
     /// Returns `None` if the job is not waiting, or not yet.
     fn load(&self, id: JobId) -> Result<Option<WaitingJob>, String> {
-        match self.store.read(id).and_then(|_| self.store.progress(id)) {
-            Ok(Progress::Waiting) => {}
-            Ok(Progress::Started(_) | Progress::Ended(..)) => {
-                self.queue.remove(id);
-                return Ok(None);
-            }
-            Err(RecordError::Missing) => {
-                let saved = fs::metadata(self.queue.file(id, "")).and_then(|metadata| metadata.modified());
-                if saved.is_ok_and(|saved| age(saved) >= SUBMISSION_TIMEOUT) {
-                    self.queue.remove(id);
-                }
-                return Ok(None);
-            }
-            Err(error) => return Err(error.to_string()),
+        if !self.queue.check_waiting(&self.store, id).map_err(|error| error.to_string())? {
+            return Ok(None);
         }
         let saved = self.queue.read(id).map_err(|error| format!("cannot read its saved command: {error}"))?;
         Ok(Some(WaitingJob {
