@@ -21,7 +21,7 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = Session::open(&args.client, console)?;
     session.resume_stalled_jobs();
     let mut snapshot = session.snapshot(true)?;
-    let id = select(&session, &snapshot, slice::from_ref(&args.job), false).remove(0)?;
+    let id = select(&session, &snapshot, slice::from_ref(&args.job), true).remove(0)?;
     snapshot.retain(&[id].into());
     let record = require_record(&snapshot, id, "output")?;
     let mut watcher = Watcher::new(&session, [id]);

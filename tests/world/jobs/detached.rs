@@ -74,6 +74,17 @@ available
 }
 
 #[test]
+fn logs_of_a_reused_name_show_the_running_job() {
+    run(r#"
+start_ada_network 0
+ends_with 0 "$(submit --name bert -- echo earlier)"
+id=$(submit --name bert -- ./job)
+eventually grep -qs started peermon-$id.out
+same "$(on 2 peermon logs bert)" started
+"#);
+}
+
+#[test]
 fn waiting_jobs_stall_when_submitting_host_reboots() {
     run(r#"
 start_ada_network 1
