@@ -71,6 +71,17 @@ pub(crate) fn survey(session: &Session, snapshot: &Snapshot, may_prompt: bool) -
         if let (Progress::Started(start), Some(Ok(Some(end)))) = (&stored.progress, &check) {
             stored.progress = Progress::Ended(Some(start.clone()), end.clone());
         }
+        let mut stall_reason = None;
+        if stored.progress == Progress::Waiting {
+            let stalled = stalls.entry(origin.clone()).or_insert_with(|| detached::stalled(&session.store, &origin));
+            stall_reason = stalled.reason(id);
+        }
+        // The runner exits when the last job has started, which may have been after the snapshot.
+        if stall_reason.is_some()
+            && let Ok(progress) = session.store.progress(id)
+        {
+            stored.progress = progress;
+        }
         let verdict: Verdict = match (&stored.progress, check) {
             (Progress::Ended(_, end), _) => (end.state, end.message.clone()),
             (Progress::Started(start), Some(Err(error))) => {
@@ -79,23 +90,16 @@ pub(crate) fn survey(session: &Session, snapshot: &Snapshot, may_prompt: bool) -
                 state::unconfirmed_started_job(&host, status, &error)
             }
             (Progress::Started(_), _) => (JobState::Running, None),
-            (Progress::Waiting, _) => {
-                let stalled =
-                    stalls.entry(origin.clone()).or_insert_with(|| detached::stalled(&session.store, &origin));
-                match (stalled.reason(id), listed(id)) {
-                    (Some(reason), _) if origin == local_host => (JobState::Stalled, Some(reason)),
-                    (Some(reason), _) => {
-                        (JobState::Stalled, Some(format!("{reason}; {}", state::resume_hint(&origin))))
-                    }
-                    (None, Some(listed)) => (listed.state, None),
-                    (None, None) if origin == local_host => (JobState::Waiting, None),
-                    (None, None) => {
-                        let (host, age) =
-                            (snapshot.origin_name(&stored.record), seconds_since(stored.record.submitted_at));
-                        state::unlisted_waiting_job(&host, host_status(snapshot, &host), age.into())
-                    }
+            (Progress::Waiting, _) => match (stall_reason, listed(id)) {
+                (Some(reason), _) if origin == local_host => (JobState::Stalled, Some(reason)),
+                (Some(reason), _) => (JobState::Stalled, Some(format!("{reason}; {}", state::resume_hint(&origin)))),
+                (None, Some(listed)) => (listed.state, None),
+                (None, None) if origin == local_host => (JobState::Waiting, None),
+                (None, None) => {
+                    let (host, age) = (snapshot.origin_name(&stored.record), seconds_since(stored.record.submitted_at));
+                    state::unlisted_waiting_job(&host, host_status(snapshot, &host), age.into())
                 }
-            }
+            },
         };
         jobs.insert(id, merge(stored, listed(id), verdict, &user, snapshot));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::session::{Session, Snapshot};
 use super::survey::{Job, survey};
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::records::{End, JobRecord, Progress, RecordError};
+use crate::launch::job::records::{End, JobRecord, Progress, RecordError, this_host};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -76,7 +76,11 @@ impl<'a> Watcher<'a> {
             (None, JobState::Lost) if is_confirmed() => End::now(state, None, job.note.clone()),
             (None, JobState::Stalled) if is_confirmed() && !self.has_warned_of_stall => {
                 self.has_warned_of_stall = true;
-                return self.session.console.warn(describe(id, state, None, job.note.as_deref()));
+                // The note of another host's job already says how to resume it.
+                let is_local = job.stored.as_ref().is_some_and(|stored| stored.record.origin == this_host());
+                let hint = if is_local { "; run 'peermon jobs' to resume it" } else { "" };
+                let description = describe(id, state, None, job.note.as_deref());
+                return self.session.console.warn(format_args!("{description}{hint}"));
             }
             (None, _) => return,
         };

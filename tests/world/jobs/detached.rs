@@ -106,6 +106,28 @@ ran_once $running $first $second
 }
 
 #[test]
+fn job_that_starts_during_listing_is_not_stalled() {
+    run(r#"
+start_ada_network 1
+blocker=$(submit --gpu 1 -- ./job) killed=$(submit -- ./job)
+for id in $blocker $killed; do eventually has_started $id; done
+last=$(submit --gpu 1 -- true)
+kill -9 $(ps -o ppid= -p $(<pid.$killed))
+# The login that asks about the killed job lasts until the queue is empty.
+cat >slow_ssh <<'END'
+#!/bin/sh
+touch finish
+while pgrep -f 'hold runner' >/dev/null; do sleep 0.1; done
+exec ssh "$@"
+END
+chmod +x slow_ssh
+lists_slowly() { PEERMON_SSH=$PWD/slow_ssh on 2 peermon jobs >listing && test -e finish; }
+eventually lists_slowly
+grep -Eq "$last .*(running|done)" listing
+"#);
+}
+
+#[test]
 fn job_is_lost_when_its_host_reboots() {
     run(r#"
 start_ada_network 1
