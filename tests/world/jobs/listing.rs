@@ -4,6 +4,8 @@
 fn other_names_appear_only_with_share_users() {
     let script = r#"
 use_system_daemons
+# A system daemon does not start its own GPU sensor.
+create_host() { { eventually test -S "/run/peermon/$1.sock" && peermon sense --port "$1" --proc-root "$LAB_DIR/$1"; } & }
 start_lab 2
 # sees USER FIELD VALUE...: the values of a field in the list of all jobs, from the other login host.
 sees() {
@@ -32,7 +34,7 @@ exits 0 share_users on 2 as ada peermon jobs --all >/dev/null
 on 2 as bob peermon serve --listen 9180 &>/tmp/lab/serve.log &
 api() { python3 -c 'import urllib.request as r; print(r.urlopen("http://127.0.0.1:9180/api/v1/jobs").read().decode())'; }
 eventually api >/tmp/api.json 2>/dev/null
-same "$(grep -o '"own":false' /tmp/api.json | wc -l) $(grep -c 'bob\|vit\|sleep' /tmp/api.json)" '3 0'
+same "$(grep -o '"own":false' /tmp/api.json | wc -l) $(grep -c 'bob\|vit\|sleep' /tmp/api.json || true)" '3 0'
 
 # Only the target shares names, so the job that waits on a login host stays anonymous.
 printf '[host]\nshare_users = true\n' >"$LAB_DIR/etc/peermon.toml"
