@@ -27,6 +27,9 @@ pub use collector::QUERY_TIMEOUT;
 use collector::Query;
 use responder::Responder;
 
+/// The results of queries, by their numbers.
+pub type EndedQueries = Vec<(u64, Snapshots)>;
+
 /// The datagrams to one host: five eighths of the rate of a member. The burst carries 10,000 jobs with short names.
 const HOST_RATE: Rate = Rate { burst: 384, refill_interval: Duration::from_micros(6_250) };
 
@@ -94,8 +97,8 @@ impl JobListEndpoint {
         self.next_poll.into_iter().chain(self.responder.deadline()).min()
     }
 
-    /// Runs the timers. Returns the requests to send, and the queries that have ended by their numbers.
-    pub fn poll(&mut self, now: Timestamp) -> (Vec<(NodeId, JobListMessage)>, Vec<(u64, Snapshots)>) {
+    /// Runs the timers. Returns the requests to send, and the queries that have ended.
+    pub fn poll(&mut self, now: Timestamp) -> (Vec<(NodeId, JobListMessage)>, EndedQueries) {
         self.responder.expire_snapshots(now);
         let (mut requests, window) = (Vec::new(), WINDOW.div_ceil(self.queries.len().max(1)));
         for query in &mut self.queries {

@@ -18,8 +18,7 @@ use crate::launch::job::caller::terminal;
 use crate::launch::job::detached::launch::DetachedLaunch;
 use crate::launch::job::detached::submit;
 use crate::launch::launcher::add_port_hint;
-use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
-use crate::scheduler::reservation::waiter::WaitLimit;
+use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
 use args::RunArgs;
 use prepare::{exit_timeout_after_signal, prepare_run};
 

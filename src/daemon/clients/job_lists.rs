@@ -31,9 +31,12 @@ const RESULT_LIFETIME: Duration = Duration::from_secs(2);
 /// How much longer than a query the core thread may take.
 const CORE_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// The listings in progress, by user and the client's ticket. Each receiver yields the encoded reply.
+/// A listing's thread, and the receiver of its encoded reply.
+type Listing = (JoinHandle<()>, Receiver<Vec<u8>>);
+
+/// The listings in progress, by user and the client's ticket.
 #[derive(Debug, Default)]
-pub(super) struct JobListings(BTreeMap<(UserId, u64), (JoinHandle<()>, Receiver<Vec<u8>>)>);
+pub(super) struct JobListings(BTreeMap<(UserId, u64), Listing>);
 
 impl JobListings {
     /// Starts the listing if it is new, and returns the encoded reply.

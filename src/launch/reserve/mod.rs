@@ -26,7 +26,8 @@ use crate::model::reservation::{RequestId, SubscriptionTopic};
 use crate::model::{Claim, HostView, NodeId, Timestamp};
 use crate::os::{clock, entropy};
 use crate::scheduler::placement::{RankedHost, Ranking};
-use crate::scheduler::reservation::waiter::{BlockReason, WaitLimit, Waiter};
+pub(crate) use crate::scheduler::reservation::waiter::WaitLimit;
+use crate::scheduler::reservation::waiter::{BlockReason, Waiter};
 
 /// Minimum time between two progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
