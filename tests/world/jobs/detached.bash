@@ -2,7 +2,7 @@
 # Extends network.bash for detached jobs. `peermon` runs as the account ada, and each host has its own boot id. Jobs are
 # submitted on host 2. The hosts in $PRIVATE_HOMES have their own copy of the home directory.
 ADA=/home/ada
-RECORDS=$ADA/.local/state/peermon/jobs
+export RECORDS=$ADA/.local/state/peermon/jobs
 
 eval "network_$(declare -f create_host)"
 create_host() {
