@@ -1,5 +1,5 @@
-# Queries the daemon that the command line selects. Prints nothing if it does not answer.
-function __peermon_query
+# Runs peermon with the daemon that the command line selects, and hides its errors.
+function __peermon_output
     set -l daemon
     set -l words (commandline -opc)
     for i in (seq (count $words))
@@ -10,17 +10,17 @@ function __peermon_query
                 set daemon $words[$i]
         end
     end
-    timeout 1 peermon query $argv $daemon 2>/dev/null
+    timeout 1 peermon $argv $daemon 2>/dev/null
 end
 
 function __peermon_hosts
-    __peermon_query --all --output names
+    __peermon_output query --all --output names
 end
 
 # [USER]@POOL
 function __peermon_target
     set -l user (commandline -ct | string match -r '^.*@')
-    printf '%s\n' $user(__peermon_query --words pool)
+    printf '%s\n' $user(__peermon_output query --words pool)
 end
 
 # Completes the words after -- as a command line of their own.
@@ -64,9 +64,9 @@ classic\t''"
 complete -c autoMPIgen -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c autoMPIgen -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c autoMPIgen -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c autoMPIgen -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c autoMPIgen -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c autoMPIgen -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c autoMPIgen -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c autoMPIgen -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c autoMPIgen -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c autoMPIgen -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c autoMPIgen -l cores -d 'Require at least N cores' -r -f
 complete -c autoMPIgen -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f

@@ -1,5 +1,5 @@
-# Queries the daemon that the command line selects. Prints nothing if it does not answer.
-function __peermon_query
+# Runs peermon with the daemon that the command line selects, and hides its errors.
+function __peermon_output
     set -l daemon
     set -l words (commandline -opc)
     for i in (seq (count $words))
@@ -10,17 +10,17 @@ function __peermon_query
                 set daemon $words[$i]
         end
     end
-    timeout 1 peermon query $argv $daemon 2>/dev/null
+    timeout 1 peermon $argv $daemon 2>/dev/null
 end
 
 function __peermon_hosts
-    __peermon_query --all --output names
+    __peermon_output query --all --output names
 end
 
 # [USER]@POOL
 function __peermon_target
     set -l user (commandline -ct | string match -r '^.*@')
-    printf '%s\n' $user(__peermon_query --words pool)
+    printf '%s\n' $user(__peermon_output query --words pool)
 end
 
 # Completes the words after -- as a command line of their own.
@@ -82,6 +82,10 @@ complete -c peermon -n "__fish_peermon_needs_command" -f -a "show" -d 'Show the 
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "gpus" -d 'List GPUs and their state'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh" -d 'Log in to the best host'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "run" -d 'Run a command on the best host or the next free GPU'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "jobs" -d 'List your jobs, or everyone\'s'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "logs" -d 'Print the output of a detached job'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "cancel" -d 'End your waiting or running jobs'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "wait" -d 'Wait for detached jobs and return their exit status'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "workers" -d 'Keep a command running on N idle hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh-config" -d 'Make \'ssh lab\', scp, rsync and git use the best host'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "connect" -d 'Relay a laptop\'s ssh connection to the best host'
@@ -105,6 +109,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s i -l valid-ip
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s l -l client-port -d 'Serve local clients on this port, which also names the socket [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l legacy-clients -d 'Serve PeerMon 1.1 clients on this port of 127.0.0.1' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s n -l interval -d 'Report metrics every SECS seconds, 0.2 to 300; 0 or less selects the default [default: 20]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l share -d 'Also serve these users and @groups; requires --user' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l advertise -d 'Advertise this address to peers' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l interface -d 'Advertise the address of this interface' -r -f -a "(__fish_print_interfaces)"
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l name -d 'Advertise this name [default: the host name]' -r -f
@@ -134,7 +139,7 @@ csv\t''
 nagios\t''
 checkmk\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Select columns, such as name,load; \'help\' lists them' -r -f -a "(__peermon_list printf '%s\\n' name address addresses port state age_seconds load1 pending cores load_per_core memory_available_bytes memory_total_bytes uptime_seconds collector labels version recent_load pressure_cpu_percent pressure_memory_percent pressure_io_percent users console gpus gpus_free gpu_memory_free_bytes gpu_model gpu_trouble gpu_list facts reboot_required throttled swap_used_bytes tmp_free_bytes free user_names drained drain_reason drained_by drained_seconds check failing physical_cores drained_until facts_text facts_error help)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f -a "(__peermon_list __peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f -a "(__peermon_list __peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Repeat every INTERVAL [default: 2s]; with --json, print one object per line' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty; with --watch, keep the file up to date' -r -F
@@ -144,8 +149,8 @@ pool\t''
 label\t''
 gpu\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l wait -d 'Wait until enough hosts are eligible, for at most DURATION, such as 1h30m' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l check -d 'Exit 0 if this host matches EXPR, otherwise 4' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l check-limit -d 'Exit 0 if this host matches EXPR, otherwise 1, even on errors (for parallel --limit)' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l check -d 'Exit 0 if this host matches EXPR, otherwise 4' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l check-limit -d 'Exit 0 if this host matches EXPR, otherwise 1, even on errors (for parallel --limit)' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
@@ -154,9 +159,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -188,12 +193,13 @@ memory\t''
 gpus\t''
 users\t''
 age\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l where -d 'Show only hosts that match EXPR, such as \'gpus_free >= 2\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l pool -d 'Show only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l gpu -d 'Show only hosts with these GPUs free: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l where -d 'Show only hosts that match EXPR, such as \'gpus_free >= 2\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l pool -d 'Show only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l gpu -d 'Show only hosts with these GPUs free: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l view -d 'Start in this view' -r -f -a "hosts\t''
-gpus\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l group -d 'Group hosts by this label' -r -f -a "(__peermon_query --words label)"
+gpus\t''
+jobs\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l group -d 'Group hosts by this label' -r -f -a "(__peermon_output query --words label)"
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s d -l delay -d 'Refresh at this interval' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
@@ -216,8 +222,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand serve" -l seats -d 'Draw
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l haproxy-agent -d 'Answer HAProxy agent checks on this address' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l people -d 'Show logged-in users even when listening on a network address'
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l no-people -d 'Hide logged-in users, for example behind a reverse proxy'
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l people -d 'Show users and job names even when listening on a network address'
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l no-people -d 'Hide users and job names, for example behind a reverse proxy'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -l since -d 'Start at TIME, such as 3h (ago), 03:00 or \'yesterday 22:00\'' -r -f
@@ -257,8 +263,8 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -266,7 +272,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l min -d 'Fail if
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l gpu -d 'List only GPUs of this model or size, free or not, such as a100 or 24G' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l gpu -d 'List only GPUs of this model or size, free or not, such as a100 or 24G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l free -d 'List only free GPUs'
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l json -d 'Print JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
@@ -288,9 +294,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -334,14 +340,20 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 4 -d 'Use IPv4 o
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 6 -d 'Use IPv6 only'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l log -d 'Write a detached job\'s output to FILE [default: peermon-ID.out]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s L -d 'Forward a local port to the job\'s host, as ssh -L does; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s n -l num -d 'Start one copy on each of N hosts, all or none, with the variables that torchrun needs' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l time -d 'End the job after it has run for TIME, such as 30m or 8h [default: the host\'s limit]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l nice -d 'Lower the job\'s priority by N, from 0 to 19' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l wait -d 'Wait at most TIME for a host, such as 10m [default: no limit]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l lost-after -d 'End the job after TIME without contact' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l cpus -d 'Reserve N CPUs on each host, and set OMP_NUM_THREADS and its relatives' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l memory -d 'Reserve SIZE of memory on each host, such as 16G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l name -d 'Show the job as NAME in \'peermon jobs\'' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l export -d 'Pass all of the environment, or a minimal set: auto, all or minimal [default: auto]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l grace -d 'Kill the job if it is still running TIME after a signal' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l grace -d 'Kill the job if it is still running TIME after a signal or its time limit' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s l -d 'Log in as USER' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s o -d 'Pass an ssh_config(5) option to ssh, such as Port=2222' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s F -d 'Use FILE as the ssh configuration' -r -F
@@ -353,9 +365,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -364,6 +376,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l seed -d 'Seed th
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s t -l terminal -d 'Allocate a terminal; without COMMAND, run your shell'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l detach -d 'Print the job\'s id and return; the job survives logout'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l no-wait -d 'Fail if no host is available now'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s v -l verbose -d 'Show the candidate hosts and the one chosen'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
@@ -376,14 +389,43 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l strict -d 'Fail 
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l words -d 'Print ids and names for shell completion' -r -f -a "detached\t''
+unfinished\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -s a -l all -d 'List the running and waiting jobs of all users'
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l json -d 'Print JSON'
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -s f -l follow -d 'Wait for the job to start, and print new output until it ends'
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s l -d 'Log in as USER, for a foreground job that was started with -l' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s o -d 'Pass an ssh_config(5) option to ssh, for a foreground job that needed it' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s F -d 'Use FILE as the ssh configuration, for a foreground job that needed it' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l all -d 'Cancel all of your waiting and running jobs'
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -s t -l timeout -d 'Give up after TIME, such as 10m, and exit with 124; the jobs continue' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s n -l num -d 'Keep one worker on each of N hosts' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l retire -d 'Run this shell command on a worker\'s host before withdrawing the worker' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l nice -d 'Lower the workers\' priority by N, from 0 to 19; under systemd, other users may not benefit' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l lost-after -d 'End a worker after TIME without contact' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cpus -d 'Reserve N CPUs on each host, and set OMP_NUM_THREADS and its relatives' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l memory -d 'Reserve SIZE of memory on each host, such as 16G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l name -d 'Show the job as NAME in \'peermon jobs\'' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l export -d 'Pass all of the environment, or a minimal set: auto, all or minimal [default: auto]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l grace -d 'Kill the job if it is still running TIME after a signal' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l grace -d 'Kill the job if it is still running TIME after a signal or its time limit' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s l -d 'Log in as USER' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s o -d 'Pass an ssh_config(5) option to ssh, such as Port=2222' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s F -d 'Use FILE as the ssh configuration' -r -F
@@ -395,9 +437,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -436,9 +478,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -461,8 +503,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l where -d 'Require EXPR, such as \'gpus > 0\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l where -d 'Require EXPR, such as \'gpus > 0\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s l -d 'Log in as this user' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s o -d 'Set an ssh_config(5) option, such as Port=2222' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from prepare" -s J -d 'Jump through other hosts' -r -f -a "(__peermon_hosts)"
@@ -483,9 +525,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -511,9 +553,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -537,9 +579,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -564,9 +606,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand connect" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand connect" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand connect" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -605,9 +647,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -652,9 +694,9 @@ classic\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_query --words where)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -683,19 +725,23 @@ complete -c peermon -n "__fish_peermon_using_subcommand undrain" -s p -l port -d
 complete -c peermon -n "__fish_peermon_using_subcommand undrain" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand undrain" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand undrain" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -l version -d 'Print the version'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "up" -d 'Install and start a private daemon on each host'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "status" -d 'Show each host\'s state, version, uptime and peer count'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "down" -d 'Stop the network\'s daemons'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "add" -d 'Add hosts to the network'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "logs" -d 'Print the end of a host\'s daemon log'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -s h -l help -d 'Print help'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "up" -d 'Install and start a private daemon on each host'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "status" -d 'Show each host\'s state, version, uptime and peer count'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "down" -d 'Stop the network\'s daemons'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "add" -d 'Add hosts to the network'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "logs" -d 'Print the end of a host\'s daemon log'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "join" -d 'Use a network that another user shares with you'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "leave" -d 'Stop using another user\'s network'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s f -l file -d 'Read hosts from FILE, one per line' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s p -l port -d 'Use UDP ports PORT and PORT+1 for gossip [default: derived from your user ID]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s l -l client-port -d 'Use PORT for local clients [default: derived from your user ID]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l share -d 'Let these users and @groups use the network, separated by commas [default: the saved list]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l no-share -d 'Stop sharing the network'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
@@ -720,6 +766,13 @@ complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_sub
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s h -l help -d 'Print help'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from join" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from join" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from join" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from join" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from join" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from leave" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from leave" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -f -a "get" -d 'Print a setting\'s value'
@@ -743,7 +796,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_see
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l check -d 'Check that these key files are valid and private and have a key in common' -r -f -a "(__peermon_query --words where)"
+complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l check -d 'Check that these key files are valid and private and have a key in common' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand invite" -l uses -d 'Allow N hosts to join with the code' -r -f
@@ -794,6 +847,9 @@ complete -c peermon -n "__fish_peermon_using_subcommand gpus" -f -a "(__peermon_
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -f -a "(__peermon_target)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -f -a "(__peermon_command)"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -a "(__peermon_command)"
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -f -a "(__peermon_output jobs --words detached)"
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -f -a "(__peermon_output jobs --words unfinished)"
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -f -a "(__peermon_output jobs --words detached)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -a "(__peermon_command)"
 complete -c peermon -n "__fish_peermon_using_subcommand drain" -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand undrain" -f -a "(__peermon_hosts)"
@@ -801,6 +857,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_sub
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -f -a "(__peermon_ssh_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from join" -f -a "(__peermon_ssh_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users host.max_gpus_per_user host.max_job_time sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.reuse ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users host.max_gpus_per_user host.max_job_time sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.reuse ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
 complete -c peermon -n "__fish_peermon_using_subcommand completions" -f -a "bash zsh fish"
