@@ -1,4 +1,7 @@
 //! The asking side: fetches a snapshot from each host, with a window and retransmissions.
+//!
+//! As in TCP, a request is lost if a later one was answered, and silence repeats only the latest request (a tail loss
+//! probe). Repeating all of them would spend the rate limit on duplicates whenever a host is slow or far away.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +16,9 @@ pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of the first chunk, which holds the whole snapshot of a host with a few jobs.
 const FIRST_CHUNK_BYTES: u16 = 256;
 
-/// A request is repeated after this time. A host that ignores it [`ATTEMPTS_MAX`] times in a row is silent.
-const RETRY_INTERVAL: Duration = Duration::from_millis(80);
-const ATTEMPTS_MAX: u8 = 10;
+/// Silence for this long causes a probe. A host that ignores [`PROBES_MAX`] in a row counts as silent.
+const PROBE_INTERVAL: Duration = Duration::from_millis(80);
+const PROBES_MAX: u8 = 19;
 
 /// The wait after the rate limit has held back a request.
 const BUDGET_RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -48,15 +51,13 @@ struct Transfer {
     bytes: Vec<u8>,
     /// The first byte that has not been requested.
     next_offset: u32,
-    in_flight: Vec<PendingRequest>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct PendingRequest {
-    offset: u32,
+    /// The offsets of the unanswered requests, in the order in which they were last sent.
+    in_flight: Vec<u32>,
+    /// The offsets to request again.
+    lost: Vec<u32>,
     /// Counted since the host's latest reply.
-    attempts: u8,
-    retry_at: Timestamp,
+    probes: u8,
+    probe_at: Timestamp,
 }
 
 fn chunk_length(offset: u32) -> u16 {
@@ -68,13 +69,16 @@ impl Transfer {
         self.next_offset == 0 || (self.next_offset as usize) < self.bytes.len()
     }
 
-    fn record_next_request(&mut self, now: Timestamp) {
-        self.in_flight.push(PendingRequest {
-            offset: self.next_offset,
-            attempts: 1,
-            retry_at: now.after(RETRY_INTERVAL),
-        });
-        self.next_offset += u32::from(chunk_length(self.next_offset));
+    /// Requests a lost chunk or else the next one. Returns false if there is none or it was held back.
+    fn request_chunk(&mut self, now: Timestamp, send: impl FnOnce(u32) -> bool) -> bool {
+        let next = self.lost.last().copied().or(self.has_unrequested_bytes().then_some(self.next_offset));
+        let Some(offset) = next.filter(|offset| send(*offset)) else { return false };
+        if self.lost.pop().is_none() {
+            self.next_offset += u32::from(chunk_length(offset));
+        }
+        self.in_flight.push(offset);
+        self.probe_at = now.after(PROBE_INTERVAL);
+        true
     }
 }
 
@@ -97,11 +101,11 @@ impl Query {
     }
 
     /// Stores a chunk, unless it was not requested or belongs to another snapshot.
-    pub fn receive(&mut self, host: NodeId, chunk: &Chunk) {
+    pub fn receive(&mut self, now: Timestamp, host: NodeId, chunk: &Chunk) {
         let Some(transfer) = self.transfers.get_mut(&host) else { return };
-        let Some(position) = transfer.in_flight.iter().position(|request| request.offset == chunk.offset) else {
+        if !transfer.in_flight.contains(&chunk.offset) && !transfer.lost.contains(&chunk.offset) {
             return;
-        };
+        }
         let (start, total) = (chunk.offset as usize, chunk.total as usize);
         if transfer.serial.is_none() {
             if total > QUERY_BYTES_MAX - self.allocated_bytes {
@@ -116,14 +120,17 @@ impl Query {
             return;
         }
         transfer.bytes[start..end].copy_from_slice(&chunk.bytes);
-        transfer.in_flight.swap_remove(position);
-        transfer.in_flight.iter_mut().for_each(|request| request.attempts = 1);
-        if transfer.in_flight.is_empty() && !transfer.has_unrequested_bytes() {
+        if let Some(position) = transfer.in_flight.iter().position(|offset| *offset == chunk.offset) {
+            transfer.lost.extend(transfer.in_flight.drain(..=position));
+        }
+        transfer.lost.retain(|offset| *offset != chunk.offset);
+        (transfer.probes, transfer.probe_at) = (0, now.after(PROBE_INTERVAL));
+        if transfer.in_flight.is_empty() && transfer.lost.is_empty() && !transfer.has_unrequested_bytes() {
             self.snapshots.extend(self.transfers.remove(&host).map(|transfer| (host, transfer.bytes)));
         }
     }
 
-    /// Repeats overdue requests and sends new ones, up to `window` in flight. `send` returns false if the rate limit
+    /// Sends probes and new requests, up to `window` in flight. `send` returns false if the rate limit
     /// holds a request back.
     pub fn send_requests(
         &mut self,
@@ -138,43 +145,33 @@ impl Query {
             is_held_back |= !is_sent;
             is_sent
         };
-        let is_abandoned = |request: &PendingRequest| request.attempts >= ATTEMPTS_MAX && request.retry_at <= now;
-        self.transfers.retain(|_, transfer| !transfer.in_flight.iter().any(is_abandoned));
+        self.transfers.retain(|_, transfer| transfer.probes < PROBES_MAX || transfer.probe_at > now);
 
-        // Repeated requests leave the window, so that silent hosts do not delay the others for long.
+        // A host that needs probes leaves the window, so that silent hosts do not delay the others for long.
         let mut room = window;
         for (host, transfer) in &mut self.transfers {
-            for request in &mut transfer.in_flight {
-                if request.retry_at > now {
-                    room = room.saturating_sub(usize::from(request.attempts == 1));
-                } else if send(*host, request.offset) {
-                    (request.attempts, request.retry_at) = (request.attempts + 1, now.after(RETRY_INTERVAL));
-                }
+            if transfer.probe_at <= now && transfer.in_flight.last().is_some_and(|offset| send(*host, *offset)) {
+                (transfer.probes, transfer.probe_at) = (transfer.probes + 1, now.after(PROBE_INTERVAL));
             }
+            room = room.saturating_sub(if transfer.probes == 0 { transfer.in_flight.len() } else { 0 });
         }
         while room > 0
             && let Some(host) = self.unasked_hosts.pop()
+            && self.transfers.entry(host).or_default().request_chunk(now, |offset| send(host, offset))
         {
-            let transfer = self.transfers.entry(host).or_default();
-            if !send(host, 0) {
-                break;
-            }
-            transfer.record_next_request(now);
             room -= 1;
         }
-        for (host, transfer) in &mut self.transfers {
+        for (host, transfer) in self.transfers.iter_mut().filter(|(_, transfer)| transfer.probes == 0) {
             while room > 0
                 && transfer.in_flight.len() < HOST_WINDOW
-                && transfer.has_unrequested_bytes()
-                && send(*host, transfer.next_offset)
+                && transfer.request_chunk(now, |offset| send(*host, offset))
             {
-                transfer.record_next_request(now);
                 room -= 1;
             }
         }
 
-        let retries = self.transfers.values().flat_map(|transfer| &transfer.in_flight).map(|request| request.retry_at);
+        let probes = self.transfers.values().map(|transfer| transfer.probe_at);
         let budget_retry = is_held_back.then(|| now.after(BUDGET_RETRY_INTERVAL));
-        self.next_poll = retries.filter(|at| *at > now).chain(budget_retry).fold(self.deadline, Timestamp::min);
+        self.next_poll = probes.filter(|at| *at > now).chain(budget_retry).fold(self.deadline, Timestamp::min);
     }
 }

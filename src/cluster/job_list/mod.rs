@@ -84,7 +84,7 @@ impl JobListEndpoint {
             }
             JobListMessage::Request(_) => None,
             JobListMessage::Reply(chunk) => {
-                self.queries.iter_mut().find(|query| query.number == chunk.query)?.receive(sender, &chunk);
+                self.queries.iter_mut().find(|query| query.number == chunk.query)?.receive(now, sender, &chunk);
                 self.next_poll = Some(now);
                 None
             }

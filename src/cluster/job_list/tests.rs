@@ -43,6 +43,8 @@ struct Network {
     now: Timestamp,
     hosts: Vec<(JobListEndpoint, Option<HostJobs>)>,
     loss_percent: usize,
+    /// The time for one way.
+    latency: Duration,
     rng: SeededRng,
     member_budgets: BTreeMap<(usize, usize), TokenBucket>,
     query_count: usize,
@@ -53,7 +55,16 @@ impl Network {
     fn new(snapshots: impl IntoIterator<Item = Option<HostJobs>>, loss_percent: usize) -> Self {
         let hosts = snapshots.into_iter().map(|snapshot| (JobListEndpoint::new(Timestamp::ZERO), snapshot)).collect();
         let (rng, member_budgets) = (SeededRng::new(7), BTreeMap::new());
-        Self { now: Timestamp::ZERO, hosts, loss_percent, rng, member_budgets, query_count: 0, largest_burst: 0 }
+        Self {
+            now: Timestamp::ZERO,
+            hosts,
+            loss_percent,
+            latency: LATENCY,
+            rng,
+            member_budgets,
+            query_count: 0,
+            largest_burst: 0,
+        }
     }
 
     fn ask_others(&mut self, asker: usize) {
@@ -92,7 +103,7 @@ impl Network {
                 self.query_count = 0;
                 return (results, now.since(start));
             }
-            (in_transit, self.now) = (sent, now.after(LATENCY));
+            (in_transit, self.now) = (sent, now.after(self.latency));
         }
     }
 
@@ -127,6 +138,15 @@ fn full_queue_arrives_despite_loss() {
 }
 
 #[test]
+fn full_queue_arrives_from_a_slow_host() {
+    let snapshot = sweep(10_000, &"x".repeat(48));
+    let mut network = Network { latency: Duration::from_millis(120), ..pair(&snapshot, 0) };
+    let (snapshots, elapsed) = network.list();
+    assert_only_snapshot(&snapshots, &snapshot);
+    assert!(elapsed < Duration::from_secs(6), "{elapsed:?}");
+}
+
+#[test]
 fn repeated_and_mutual_listings_stay_within_budget() {
     let snapshot = sweep(10_000, "sweep-1234");
     let mut network = pair(&snapshot, 0);
@@ -147,11 +167,11 @@ fn three_hundred_hosts_answer_in_small_bursts() {
 }
 
 #[test]
-fn silent_hosts_delay_the_list_by_a_second() {
+fn silent_hosts_delay_the_list_briefly() {
     let (snapshots, elapsed) = Network::new((0..300).map(|number| (number % 2 == 0).then(HostJobs::default)), 0).list();
     assert_eq!(snapshots.len(), 149);
     assert!(snapshots.keys().all(|id| id.as_u64() % 2 == 0));
-    assert!(elapsed < Duration::from_millis(1_100), "{elapsed:?}");
+    assert!(elapsed < Duration::from_millis(2_000), "{elapsed:?}");
 }
 
 fn first_request(query: u64) -> ChunkRequest {

@@ -14,7 +14,7 @@ use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
 
 /// How long a request for jobs may delay the server's other requests. It is enough to find that a host is silent.
-const WAIT_MAX: Duration = Duration::from_millis(1_500);
+const WAIT_MAX: Duration = Duration::from_secs(2);
 
 const SLOW_MESSAGE: &str = "the hosts are still sending their jobs; try again";
 
