@@ -312,7 +312,8 @@ impl UserQueue {
                 (checks_left, self.last_checked_process) = (checks_left - 1, Some(*token));
             }
         }
-        if !dead.is_empty() {
+        // Processes that others have displaced from their jobs are removed too.
+        if !dead.is_empty() || self.processes.len() > self.entries.len() * PROCESSES_PER_JOB_MAX {
             self.withdraw(|_, token| dead.contains(&token));
         }
     }

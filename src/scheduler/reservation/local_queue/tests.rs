@@ -153,3 +153,11 @@ fn full_queue_refuses_only_new_jobs_of_its_user() {
     assert_eq!(queue.waiting_jobs(at(0).now).count(), WAITING_JOBS_PER_USER_MAX);
     assert_eq!(queue.enqueue(at(0), QueueClient { uid: 0, ..process(4) }, vec![job(1, 0)]), Ok(()));
 }
+
+#[test]
+fn displaced_processes_are_forgotten() {
+    let mut queue = LocalQueue::default();
+    (1..100).for_each(|pid| queue.enqueue(at(0), process(pid), vec![job(1, 0)]).unwrap());
+    queue.tick(at(1), |_| true);
+    assert_eq!((queue.users[&ADA].processes.len(), turns(&queue)), (PROCESSES_PER_JOB_MAX, vec![1]));
+}
