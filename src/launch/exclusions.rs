@@ -18,6 +18,7 @@ pub(super) struct Exclusion {
     pub failure: Failure,
     /// The delay and the time of the next attempt. `None` excludes the host for good.
     retry_delay_and_time: Option<(Duration, Timestamp)>,
+    is_probed: bool,
 }
 
 impl Exclusion {
@@ -28,13 +29,22 @@ impl Exclusion {
 
 impl ExcludedHosts {
     pub fn exclude(&mut self, host: NodeId, failure: Failure) {
-        self.0.insert(host, Exclusion { failure, retry_delay_and_time: None });
+        self.0.insert(host, Exclusion { failure, retry_delay_and_time: None, is_probed: false });
     }
 
     pub fn exclude_temporarily(&mut self, host: NodeId, failure: Failure) {
         let previous = self.0.get(&host).and_then(|exclusion| exclusion.retry_delay_and_time);
         let delay = previous.map_or(Duration::from_secs(1), |(delay, _)| (delay * 2).min(RETRY_DELAY_MAX));
-        self.0.insert(host, Exclusion { failure, retry_delay_and_time: Some((delay, clock::now().after(delay))) });
+        let retry_delay_and_time = Some((delay, clock::now().after(delay)));
+        self.0.insert(host, Exclusion { failure, retry_delay_and_time, is_probed: false });
+    }
+
+    /// Returns true once after a temporary exclusion of `host` has ended.
+    pub fn take_due_probe(&mut self, host: NodeId) -> bool {
+        self.0.get_mut(&host).is_some_and(|exclusion| {
+            exclusion.retry_delay_and_time.is_some_and(|(_, at)| at <= clock::now())
+                && !std::mem::replace(&mut exclusion.is_probed, true)
+        })
     }
 
     pub fn has_failed(&self, host: NodeId) -> bool {

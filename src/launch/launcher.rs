@@ -221,7 +221,10 @@ impl<'a> Launcher<'a> {
             .map_err(|exclusion| failure_from_exclusion(round, exclusion))?;
         if reserver.needs_reservation() {
             hosts = reserver.order_candidates(hosts);
-            limit = if self.max_candidates.is_some() { limit } else { limit.max(QUEUED_HOSTS_MAX) };
+            if self.max_candidates.is_none() {
+                // Hosts can seem to have room and still refuse, so each round reaches further.
+                limit = limit.max(QUEUED_HOSTS_MAX) + reserver.asked_host_count();
+            }
         }
         hosts.truncate(limit);
         if reserver.is_first_round() {
@@ -255,7 +258,7 @@ impl<'a> Launcher<'a> {
         Err(failure.unwrap_or_else(|| reserver.refusal_error(round.table)))
     }
 
-    /// Probes only once enough hosts have agreed, because sshd penalises connections that are not used.
+    /// Probes a host that has not failed only once enough have agreed, because sshd penalises connections that are not used.
     fn connect_to_many_hosts(
         &mut self,
         count: usize,
@@ -264,6 +267,15 @@ impl<'a> Launcher<'a> {
     ) -> Result<Vec<Connection>, Failure> {
         self.query.require_requested_host_count(&round.ranking, round.table, count)?;
         let mut probed = BTreeMap::new();
+        // A host without a working sshd is idle, and would keep displacing one that is collecting resources.
+        for host in round.ranking.best(usize::MAX) {
+            if reserver.needs_reservation() && self.exclusions.take_due_probe(host.id) {
+                match self.connect_first_reachable(&[host]) {
+                    Ok(connection) => drop(probed.insert(host.id, connection)),
+                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?,
+                }
+            }
+        }
         loop {
             let result =
                 self.exclusions.remove_excluded_hosts(&mut round.ranking.eligible, |ranked| ranked.host.id, count);

@@ -39,6 +39,11 @@ impl ReservationRequester {
         hosts
     }
 
+    /// The number of hosts that have been asked in any round.
+    pub fn asked_host_count(&self) -> usize {
+        self.waiter.asked_host_count()
+    }
+
     /// Asks `host` for a grant.
     pub fn request_reservation(
         &mut self,

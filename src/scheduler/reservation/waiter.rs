@@ -154,6 +154,12 @@ impl Waiter {
         ranked
     }
 
+    /// The number of hosts that have been asked in any round.
+    #[must_use]
+    pub fn asked_host_count(&self) -> usize {
+        self.attempt_by_host.len()
+    }
+
     /// Returns the claim to send to `host`.
     pub fn build_claim(&mut self, now: Timestamp, host: NodeId, acceptable_gpus: u32) -> Claim {
         let request = RequestId { attempt: *self.attempt_by_host.entry(host).or_default(), ..self.id }.encode();

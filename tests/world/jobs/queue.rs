@@ -152,6 +152,62 @@ eventually started job 3
 }
 
 #[test]
+fn smaller_jobs_do_not_overtake_at_the_limit() {
+    run(r#"
+start_gpu_lab 4
+set_limits 3 'max_gpus_per_user = 2'
+eventually exits 125 'exceeds max_gpus_per_user' peermon run --gpu 3 -- true
+for _ in 1 2; do queue small peermon run --gpu 1; done
+eventually started small 2
+queue pair peermon run --gpu 2
+eventually waits pair max_gpus_per_user
+queue later peermon run --gpu 1
+eventually waits later max_gpus_per_user
+sleep 2
+end_oldest small
+sleep 3
+end_oldest small
+eventually started pair
+end_oldest pair
+eventually started later
+same "$(xargs <starts)" 'small small pair later'
+"#);
+}
+
+#[test]
+fn idle_host_without_sshd_does_not_starve_ranks() {
+    run(r#"
+start_gpu_lab 2 2 2
+stop_sshd 5
+queue first peermon run --gpu 1 --exclude node3,node5
+eventually started first
+queue ranks peermon run -n 2 --gpu 2
+is_collecting() { [[ $(gpu_values set_aside node4) == *True* ]]; }
+eventually is_collecting
+exits 125 'timed out' peermon run --gpu 1 --exclude node3,node5 --wait 10 -- true
+end_oldest first
+eventually started ranks 2
+"#);
+}
+
+#[test]
+fn request_looks_beyond_sixteen_refusing_hosts() {
+    run(r#"
+start_sized_lab $(yes 64 | head -n 17)
+set_etc_hosts "$(seq 3 19 | sed "s/.*/$NET.& node&/")"
+# Hosts that are tied for best are all asked anyway.
+for host in $(seq 4 18); do set_load $host 30; done
+set_load 19 60
+is_loaded() { [ "$(peermon query --where 'load > 7' 2>/dev/null | wc -l)" = 16 ]; }
+eventually is_loaded
+submit 17 peermon run --mem-free 10G
+eventually has_started 17
+same "$(jobs_on 19)" 1
+finish_jobs
+"#);
+}
+
+#[test]
 fn login_to_another_account_charges_both_names() {
     run(r#"
 use_accounts

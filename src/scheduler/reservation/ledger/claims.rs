@@ -125,7 +125,8 @@ impl ReservationLedger {
     /// How poor a choice for setting aside this host is. `None` sends the waiter elsewhere.
     fn shortfall(&self, now: Timestamp, index: usize, allotment: &Allotment, ahead: usize) -> Option<u16> {
         let entry = &self.queue.entries[index];
-        let is_refused = matches!(allotment.obstacle, Some(WaitReason::UserLimit | WaitReason::NoEligibleHost));
+        let is_refused =
+            allotment.obstacle == Some(WaitReason::NoEligibleHost) || self.exceeds_gpu_limit_alone(&entry.request);
         // A daemon that has just started cannot judge the request yet.
         let is_willing =
             self.may_set_aside_for(now, &entry.request) || now.since(self.started_at) < RESTART_GRACE_PERIOD;
@@ -135,7 +136,8 @@ impl ReservationLedger {
         }
         let is_rival = |other: &&Request| other.intent.set_aside && other.number != entry.request.number;
         let rivals = ahead + self.queue.active_requests().filter(is_rival).count();
-        let missing = self.missing_share(allotment.offered, &entry.request.demand);
+        let is_at_limit = allotment.obstacle == Some(WaitReason::UserLimit);
+        let missing = if is_at_limit { 1.0 } else { self.missing_share(allotment.offered, &entry.request.demand) };
         Some((((rivals as f64 + missing) * WHOLE_HOST_SHORTFALL) as u16).max(1))
     }
 

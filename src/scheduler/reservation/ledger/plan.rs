@@ -178,7 +178,19 @@ impl ReservationLedger {
         let exceeds_gpu_limit = self.limits.max_gpus_per_user.is_some_and(|limit| {
             let own =
                 plan.allotments.iter().filter(|(index, _)| self.queue.entries[*index].request.user == request.user);
-            let kept: u32 = own.map(|(_, allotment)| (allotment.kept.devices & ALL_GPUS_MASK).count_ones()).sum();
+            let kept_gpus = |(index, allotment): &(usize, Allotment)| {
+                let earlier = &self.queue.entries[*index].request;
+                // Otherwise the user's smaller jobs would keep it at the limit.
+                if earlier.intent.set_aside
+                    && allotment.obstacle == Some(WaitReason::UserLimit)
+                    && !self.exceeds_gpu_limit_alone(earlier)
+                {
+                    earlier.demand.gpu_count()
+                } else {
+                    (allotment.kept.devices & ALL_GPUS_MASK).count_ones()
+                }
+            };
+            let kept: u32 = own.map(kept_gpus).sum();
             self.usage.gpus_held_by(&request.user) + kept + request.demand.gpu_count() > limit.into()
         });
         // A user without credit gets one unclaimed grant at a time.
@@ -186,7 +198,12 @@ impl ReservationLedger {
             && (self.grants.iter()).any(|grant| {
                 grant.holder.is_none() && grant.gpu_mask() != 0 && grant.claimant.as_ref() == Some(&request.user)
             });
-        (exceeds_gpu_limit || is_throttled).then_some(WaitReason::UserLimit)
+        exceeds_gpu_limit.then_some(WaitReason::UserLimit).or(is_throttled.then_some(WaitReason::EarlierJobs))
+    }
+
+    /// Whether `request` would exceed `max_gpus_per_user` even if its user held nothing.
+    pub(super) fn exceeds_gpu_limit_alone(&self, request: &Request) -> bool {
+        self.limits.max_gpus_per_user.is_some_and(|limit| request.demand.gpu_count() > limit.into())
     }
 
     /// What no grant and no other work uses.

@@ -116,3 +116,13 @@ fn job_longer_than_the_limit_is_refused() {
         );
     }
 }
+
+#[test]
+fn throttled_user_is_not_told_of_a_limit() {
+    let mut ledger = ledger_with_free_gpus(0b1111);
+    for number in 0..5 {
+        assert_eq!(job("ada", number, 4).ask(&mut ledger, u64::from(number) * 120).0, Given(0b1111));
+    }
+    assert_eq!(job("ada", 5, 1).ask(&mut ledger, 600).0, Given(1));
+    assert_eq!(job("ada", 6, 1).reason(&mut ledger, 600), Some(WaitReason::EarlierJobs));
+}
