@@ -100,6 +100,8 @@ unset SSH_AUTH_SOCK
     connection -o Compression=yes
     SSH_AUTH_SOCK=$agent connection
     SSH_AUTH_SOCK=$agent connection -o ForwardAgent=yes
+    OTHER=$agent connection -o 'IdentityAgent=$OTHER'
+    OTHER=/nonexistent connection -o 'IdentityAgent=$OTHER'
     KRB5CCNAME=other connection
     for _ in 1 2; do
         connection -L 8001:localhost:22
@@ -109,7 +111,7 @@ unset SSH_AUTH_SOCK
     echo 'ConnectTimeout 30' >>~/.ssh/config
     connection
 } >connections
-same "$(sort -u connections | wc -l)" 13
+same "$(sort -u connections | wc -l)" 15
 same "$(ss -Hltn 'sport = 8001 or sport = 8002')" ''
 "#);
 }

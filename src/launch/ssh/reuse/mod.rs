@@ -7,6 +7,7 @@ pub mod control;
 pub mod pool;
 
 use std::cell::Cell;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Write};
@@ -132,15 +133,20 @@ fn check_config(config: &EffectiveConfig) -> Result<(), &'static str> {
 
 /// Identifies the connections that a job with these `arguments` may use. It may differ between builds.
 fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
+    // `ssh -G` does not expand the `$NAME` with which these keywords select another agent.
+    let other_agents = config.values("identityagent").chain(config.values("forwardagent"));
+    let agent_variables = other_agents.filter_map(|value| value.strip_prefix('$')).chain([AGENT_VAR]);
     // A link to the agent can have one name in successive logins.
-    let agent = env::var_os(AGENT_VAR).map(|path| (fs::metadata(&path).ok().map(|socket| socket.ino()), path));
+    let identify = |path: OsString| (fs::metadata(&path).ok().map(|socket| socket.ino()), path);
+    let agents: Vec<_> = agent_variables.map(|name| env::var_os(name).map(identify)).collect();
     // A master ends with its control group: under KillUserProcesses, that is the login that started it.
     let control_group = fs::read("/proc/self/cgroup").ok();
     let namespaces = ["net", "pid"].map(|kind| fs::read_link(format!("/proc/self/ns/{kind}")).ok());
     let mut key_files = config.values("identityfile").chain(config.values("certificatefile"));
     let directory = key_files.any(|path| !path.starts_with(['/', '~', '%'])).then(|| env::current_dir().ok());
     let mut hasher = DefaultHasher::new();
-    (arguments, &config.text, agent, env::var_os("KRB5CCNAME"), control_group, namespaces, directory).hash(&mut hasher);
+    (arguments, &config.text, agents, env::var_os("KRB5CCNAME"), control_group, namespaces, directory)
+        .hash(&mut hasher);
     format!("{:016x}", hasher.finish())
 }
 
