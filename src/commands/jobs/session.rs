@@ -24,7 +24,7 @@ pub(crate) struct Session<'a> {
     pub console: &'a Console,
     pub settings: LoadedSettings,
     pub store: Store,
-    daemon: DaemonSelector,
+    pub daemon: DaemonSelector,
     /// Refused logins are not repeated, because a host may lock the account.
     refusals: RefCell<BTreeMap<Place, RemoteError>>,
 }
@@ -119,8 +119,10 @@ impl<'a> Session<'a> {
             Place::Here => {
                 Ok(host::act(action, subjects, store, daemon, snapshot.table.as_ref().map(|table| table.own)))
             }
-            Place::Remote { host, ssh } => RemoteHost::new(settings, host, snapshot.host(host), ssh, may_prompt)
-                .act(action, subjects, store, daemon),
+            Place::Remote { host, ssh } => {
+                RemoteHost::new(settings, daemon, host, snapshot.host(host), ssh, may_prompt)
+                    .act(action, subjects, store, daemon)
+            }
         };
         let mut replies = Vec::new();
         for (place, error) in self.refusals.borrow().iter() {

@@ -74,7 +74,8 @@ impl Log<'_> {
         if has_local_file && path.to_string_lossy().contains(&self.record.id.to_string()) {
             return self.print_local_file(watcher);
         }
-        let remote = RemoteHost::new(&self.session.settings, &host, self.snapshot.host(&host), &ssh, true);
+        let remote =
+            RemoteHost::new(&self.session.settings, &self.session.daemon, &host, self.snapshot.host(&host), &ssh, true);
         match remote.print_log(path, watcher.is_some().then(|| self.start.owner.clone())) {
             Ok(()) => Ok(true),
             Err(RemoteError::OutputClosed) => Ok(false),

@@ -84,6 +84,22 @@ same "$(as bob peermon logs "$second")" 'bob 0'
 }
 
 #[test]
+fn colleague_skips_the_owners_executable_on_a_target() {
+    run(r#"
+as ada peermon net up node1 node2 --share bob
+as bob peermon net join ada node2
+eventually has_free_gpu bob
+run_on node2 sh -ec 'printf "%s\n" \#!/bin/sh "touch /tmp/was-run" >/tmp/of-ada; chmod 755 /tmp/of-ada; chown ada /tmp/of-ada
+    install -d -o bob /home/bob/.local/bin; ln -s /tmp/of-ada /home/bob/.local/bin/peermon'
+as bob peermon run --gpu 1 -- true
+job=$(as bob peermon run --detach --gpu 1 -- sh -c 'touch started; sleep 600')
+eventually run_on node2 test -e /tmp/started
+as bob peermon cancel "$job"
+run_on node2 test ! -e /tmp/was-run
+"#);
+}
+
+#[test]
 fn only_the_owner_controls_a_shared_network() {
     run(r#"
 as ada peermon net up node1 node2 --share bob

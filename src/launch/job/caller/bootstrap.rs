@@ -21,6 +21,12 @@ pub(crate) const DETACH_PROTOCOL_VERSION: &str = "peermon-hold-2.";
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const NOT_FOUND_MARKER: &str = "peermon-not-found";
 
+/// Leaves the shell function if `$peermon` belongs to `$owner`, who is neither this user nor root and so must not run code here.
+const SKIP_OWNERS_EXECUTABLE: &str = concat!(
+    r#"file=$(command -v "$peermon"); "#,
+    r#"[ -O "$file" ] || case $(stat -Lc %u:%U "$file" 2>&1) in (0:*) ;; (*:"$owner") return;; esac; "#,
+);
+
 /// Runs `command` in the user's shell, or a login shell if it is empty, with the reservation held.
 pub(crate) fn command_holding_reservation(
     ticket: &ReservationTicket,
@@ -31,6 +37,7 @@ pub(crate) fn command_holding_reservation(
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
         version_for_network(ticket.daemon.shared_network_owner()),
+        ticket.daemon.shared_network_owner(),
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
         &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
@@ -46,12 +53,13 @@ pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
     } else {
         (version_for_network(spec.shared_network_owner()), "supervise")
     };
-    build_remote_launch_script(version, &wrapper, action, &format!("echo {NOT_FOUND_MARKER}"), &[])
+    let fallback = format!("echo {NOT_FOUND_MARKER}");
+    build_remote_launch_script(version, spec.shared_network_owner(), &wrapper, action, &fallback, &[])
 }
 
 /// Starts `peermon hold job`. It prints nothing if no suitable program is found.
-pub(crate) fn job_control_command() -> String {
-    build_remote_launch_script(DETACH_PROTOCOL_VERSION, "", "job", "exit 0", &[])
+pub(crate) fn job_control_command(shared_network_owner: Option<&str>) -> String {
+    build_remote_launch_script(DETACH_PROTOCOL_VERSION, shared_network_owner, "", "job", "exit 0", &[])
 }
 
 /// Builds that cannot detach a job cannot reach the daemon of a shared network either.
@@ -68,6 +76,7 @@ fn owner_test(uid: u32) -> (&'static str, String) {
 /// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
 fn build_remote_launch_script(
     version: &str,
+    shared_network_owner: Option<&str>,
     wrapper: &str,
     action: &str,
     fallback: &str,
@@ -79,9 +88,12 @@ fn build_remote_launch_script(
         r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
     let search = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
+    let (read_owner, skip) =
+        shared_network_owner.map_or(("", ""), |_| (r#"owner=$(printf %b "$1"); shift; "#, SKIP_OWNERS_EXECUTABLE));
     let script = format!(
-        "attempt() {{ {attempt}; }}; {search}; \
+        "{read_owner}attempt() {{ {skip}{attempt}; }}; {search}; \
          peermon=$(printf %b \"$0\"); [ \"$(stat -Lc {owner_format} \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}"
     );
-    remote_shell::command_line(&script, [local_executable.as_os_str().as_bytes()].iter().chain(arguments).copied())
+    let leading = [local_executable.as_os_str().as_bytes()].into_iter().chain(shared_network_owner.map(str::as_bytes));
+    remote_shell::command_line(&script, leading.chain(arguments.iter().copied()))
 }

@@ -80,12 +80,14 @@ pub(crate) struct RemoteHost {
     ssh: SshCommand,
     id: Option<NodeId>,
     may_prompt: bool,
+    shared_network_owner: Option<String>,
 }
 
 impl RemoteHost {
     /// `view` is the host's row in the table, if it has one.
     pub fn new(
         settings: &LoadedSettings,
+        daemon: &DaemonSelector,
         name: &str,
         view: Option<&HostView>,
         args: &SshArgs,
@@ -102,7 +104,8 @@ impl RemoteHost {
         let ssh = ssh.with_options(&SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
         let ssh = ssh.with_flag(format!("-oConnectTimeout={timeout}"));
         let ssh = if may_prompt { ssh } else { ssh.with_options(&[("BatchMode", "yes".to_owned())]) };
-        Self { ssh, id: view.map(|view| view.id), may_prompt }
+        let shared_network_owner = daemon.shared_network_owner().map(str::to_owned);
+        Self { ssh, id: view.map(|view| view.id), may_prompt, shared_network_owner }
     }
 
     pub fn act(
@@ -143,7 +146,8 @@ impl RemoteHost {
         read_reply: fn(BufReader<ChildStdout>) -> io::Result<T>,
     ) -> Result<T, RemoteError> {
         let line = serde_json::to_string(request).expect("only strings and numbers") + "\n";
-        let mut command = self.ssh.with_remote_command(&[bootstrap::job_control_command().into()]).into_std_command();
+        let remote_command = bootstrap::job_control_command(self.shared_network_owner.as_deref());
+        let mut command = self.ssh.with_remote_command(&[remote_command.into()]).into_std_command();
         if !self.may_prompt {
             // BatchMode does not reach the ssh that connects to a jump host.
             command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
