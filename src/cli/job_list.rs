@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::console::Console;
 use super::exit::{Exit, Failure};
 use super::host_query::HostQuery;
 use crate::client::HostTable;
@@ -47,6 +48,13 @@ pub(crate) struct OwnGpus(JobListCache);
 impl OwnGpus {
     pub fn new() -> Self {
         Self(JobListCache::new(JobScope::OwnGpus))
+    }
+
+    /// For a command that prints `table` once, which is still useful without the name.
+    pub fn add_name_or_warn(query: &HostQuery, table: &mut HostTable, console: &Console) {
+        if let Err(failure) = Self::new().add_name(query, table) {
+            console.warn(format_args!("cannot find out which GPUs are yours: {}", failure.message));
+        }
     }
 
     /// Adds the user's name to those GPUs in `table`.

@@ -17,7 +17,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
     let mut table = query.fetch_and_print_warnings(console)?.table;
     if !args.json {
-        OwnGpus::new().add_name(&query, &mut table)?;
+        OwnGpus::add_name_or_warn(&query, &mut table, console);
     }
     down_hosts::append_expired_hosts(&query, &mut table);
     let matching: Vec<&HostView> = table.hosts.iter().filter(|host| args.host.matches(host)).collect();
