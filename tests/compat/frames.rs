@@ -34,6 +34,7 @@ const UNKNOWN_REQUEST: &[u8] = &[0, 0, 0, 4, 0x82, 1, 0x18, 255];
 const SUBMIT_FACTS: u64 = 4;
 const CLAIM: u64 = 7;
 const HOLD: u64 = 16;
+const HOLD_JOB: u64 = 28;
 const RELEASE: u64 = 17;
 const SUBSCRIBE_SAMPLE: u64 = 18;
 const SUBSCRIBE_WAITER: u64 = 19;
@@ -184,7 +185,7 @@ fn client_recognises_unknown_request_error_replies() {
         let host = Host::running();
         host::install_recording_ssh(&host, "");
         let text = format!("{:?}", cbor(&refusal));
-        proxy(&host, move |request| (frame_type(request) == HOLD).then(|| refusal.clone()));
+        proxy(&host, move |request| matches!(frame_type(request), HOLD | HOLD_JOB).then(|| refusal.clone()));
         let mut job = host.job_command("run --no-probe --gpu 1 -- printenv CUDA_VISIBLE_DEVICES");
         let outcome = Outcome::from(job.env("PEERMON_CLIENT_PORT", PROXY_PORT).output().unwrap());
         assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), "0\n"), "{text}: {outcome:?}");
