@@ -140,7 +140,7 @@ fn gpu_limit_applies_per_user_and_reloads() {
     run(r#"
 start_gpu_lab 4
 set_limits 3 'max_gpus_per_user = 2'
-eventually exits 125 '--gpu 3 exceeds max_gpus_per_user = 2 on node3' peermon run --gpu 3 -- true
+eventually exits 125 'request: --gpu 3 exceeds max_gpus_per_user = 2 on node3' peermon run --gpu 3 --wait 1 -- true
 exits 125 'max_gpus_per_user' smarterSSH --gpu 3 --wait -- true
 for _ in 1 2 3; do queue job peermon run --gpu 1; done
 eventually started job 2
@@ -156,7 +156,7 @@ fn smaller_jobs_do_not_overtake_at_the_limit() {
     run(r#"
 start_gpu_lab 4
 set_limits 3 'max_gpus_per_user = 2'
-eventually exits 125 'exceeds max_gpus_per_user' peermon run --gpu 3 -- true
+eventually exits 125 'exceeds max_gpus_per_user' peermon run --gpu 3 --wait 1 -- true
 for _ in 1 2; do queue small peermon run --gpu 1; done
 eventually started small 2
 queue pair peermon run --gpu 2
@@ -229,7 +229,7 @@ fn long_job_avoids_hosts_with_lower_limits() {
 start_gpu_lab 0 0
 set_load 4 3
 set_limits 3 'max_job_time = "1h"'
-eventually exits 125 '--time exceeds max_job_time = 1 h' peermon run --exclude node4 --time 2h -- true
+eventually exits 125 'request: --time exceeds max_job_time = 1 h' peermon run --exclude node4 --time 2h --wait 1 -- true
 same "$(peermon run --time 2h -- printenv HOST_NUMBER)" 4
 peermon run --exclude node4 --time 1h -- true
 exits 125 '--cpus 5 exceeds the number of cores (4) on node[3-4]' peermon run --cpus 5 -- true
