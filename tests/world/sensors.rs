@@ -153,9 +153,13 @@ fn gpu_users_follow_privacy_settings() {
             return;
         };
         machine.wait_until("the GPU is reported", Duration::from_secs(60), |row| row["gpus"] == 1);
-        assert_eq!(machine.local_row().unwrap()["gpu_list"][0]["users"].as_u64(), user_count, "{settings}");
+        let gossiped = &machine.local_row().unwrap()["gpu_list"][0];
+        assert_eq!(gossiped["users"].as_u64(), user_count, "{settings}");
+        assert_eq!(gossiped["user_names"].as_array().map_or(0, Vec::len), name_count, "{settings}");
+        // The GPU's process belongs to this account, which sees its own name unless presence is hidden.
         let listing: Value = serde_json::from_str(&machine.host.stdout("gpus --json")).unwrap();
-        assert_eq!(listing["gpus"][0]["user_names"].as_array().unwrap().len(), name_count, "{settings}");
+        let own_name_count = usize::from(user_count.is_some());
+        assert_eq!(listing["gpus"][0]["user_names"].as_array().unwrap().len(), own_name_count, "{settings}");
     }
 }
 
