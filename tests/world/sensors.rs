@@ -156,9 +156,9 @@ fn gpu_users_follow_privacy_settings() {
         let gossiped = &machine.local_row().unwrap()["gpu_list"][0];
         assert_eq!(gossiped["users"].as_u64(), user_count, "{settings}");
         assert_eq!(gossiped["user_names"].as_array().map_or(0, Vec::len), name_count, "{settings}");
-        // The GPU's process belongs to this account, which sees its own name unless presence is hidden.
+        // The GPU's process is init. Root sees its own name unless presence is hidden.
         let listing: Value = serde_json::from_str(&machine.host.stdout("gpus --json")).unwrap();
-        let own_name_count = usize::from(user_count.is_some());
+        let own_name_count = name_count.max(usize::from(user_count.is_some() && nix::unistd::geteuid().is_root()));
         assert_eq!(listing["gpus"][0]["user_names"].as_array().unwrap().len(), own_name_count, "{settings}");
     }
 }
