@@ -72,6 +72,16 @@ impl Client {
         }
     }
 
+    /// The reserved GPUs of the daemon's host, or `None` if the daemon is too old to report them.
+    pub(crate) fn reserved_gpus(&mut self) -> Result<Option<u32>, ClientError> {
+        match self.exchange_with_queue(QueueRequest::ReservedGpus) {
+            Ok(Reply::Queue(QueueReply::ReservedGpus(gpu_mask))) => Ok(Some(gpu_mask)),
+            Ok(other) => Err(self.unexpected_reply(other)),
+            Err(error) if error.is_from_older_daemon() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     fn exchange_with_queue(&mut self, request: QueueRequest) -> Result<Reply, ClientError> {
         match self.exchange(&Request::Queue(request))? {
             Reply::Queue(QueueReply::Full(limit)) => {

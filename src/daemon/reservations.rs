@@ -173,6 +173,7 @@ impl ReservationService {
                 let answer = answer_holder(endpoint, local_id, hold, owner, Some(job));
                 Some(QueueReply::Held(answer, endpoint.ledger.limits().max_job_time_seconds))
             }
+            QueueRequest::ReservedGpus => Some(QueueReply::ReservedGpus(endpoint.ledger.reserved_gpus())),
         };
         endpoint.queue.resolve_names(|uid| self.names.get(uid));
         reply.map_or(Reply::Ack, Reply::Queue)

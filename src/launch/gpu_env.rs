@@ -145,8 +145,15 @@ impl SelectedGpus {
 }
 
 /// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
-pub(crate) fn env_hiding_reserved_gpus(local_host: &HostView) -> io::Result<(Vec<(&'static str, String)>, bool)> {
-    let slots = Gpus::from_host_including_unusable(local_host).map(|gpus| gpus.list).unwrap_or_default();
+/// `reserved_mask` is more recent than `local_host`.
+pub(crate) fn env_hiding_reserved_gpus(
+    local_host: &HostView,
+    reserved_mask: Option<u32>,
+) -> io::Result<(Vec<(&'static str, String)>, bool)> {
+    let mut slots = Gpus::from_host_including_unusable(local_host).map(|gpus| gpus.list).unwrap_or_default();
+    for gpu in &mut slots {
+        gpu.reserved = reserved_mask.map_or(gpu.reserved, |mask| mask & (1 << gpu.slot) != 0);
+    }
     let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();
     let mut variables = Vec::new();
     for vendor in GpuVendor::ALL {

@@ -167,6 +167,8 @@ pub enum QueueRequest {
     Claim(NodeId, Claim, JobRequest, ClaimIntent),
     /// Takes over, renews or restores a job's reservation on this host.
     Hold(HoldReservationRequest, HeldJob),
+    /// Asks which GPUs of this host are reserved. The host table can be a second behind.
+    ReservedGpus,
 }
 
 /// The reply to a [`QueueRequest`].
@@ -180,6 +182,8 @@ pub enum QueueReply {
     Claimed(Option<ClaimAnswer>, AnswerDetails),
     /// To [`QueueRequest::Hold`], with the host's `max_job_time` in seconds.
     Held(HoldReservationAnswer, Option<u32>),
+    /// To [`QueueRequest::ReservedGpus`], one bit per GPU.
+    ReservedGpus(u32),
     /// Nothing was registered, because the user would have more than this many waiting jobs.
     Full(u32),
 }

@@ -198,7 +198,7 @@ mod request {
     pub const SUBMIT_GPU_PROCESSES: u64 = 20;
     pub const GPU_PROCESSES: u64 = 21;
     pub const SUBSCRIBE_TURNS: u64 = 22;
-    // `queue` defines 23 to 28.
+    // `queue` defines 23 to 29.
     pub const JOBS: u64 = 30;
     pub const PLACE_ON_BEST: u64 = 36;
     pub const GPU_IDS: u64 = 34;
@@ -216,7 +216,7 @@ mod reply {
     pub const HISTORY: u64 = 7;
     pub const HOLD_RESERVATION_ANSWER: u64 = 16;
     pub const GPU_PROCESSES: u64 = 17;
-    // `queue` defines 22 to 26.
+    // `queue` defines 22 to 27.
     pub const JOBS: u64 = 30;
     pub const PLACED_ON: u64 = 36;
     pub const GPU_IDS: u64 = 34;

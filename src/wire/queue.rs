@@ -18,6 +18,7 @@ mod request {
     pub const WAIT: u64 = 26;
     pub const CLAIM_FOR_JOB: u64 = 27;
     pub const HOLD_JOB: u64 = 28;
+    pub const RESERVED_GPUS: u64 = 29;
 }
 
 mod reply {
@@ -26,6 +27,7 @@ mod reply {
     pub const DETAILED_ANSWER: u64 = 24;
     pub const JOB_HELD: u64 = 25;
     pub const QUEUE_FULL: u64 = 26;
+    pub const RESERVED_GPUS: u64 = 27;
 }
 
 const JOB_REQUEST_FIELD_COUNT: usize = 10;
@@ -60,6 +62,7 @@ pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
             hold::write(out, job_hold);
             write_held_job(out, job);
         }),
+        QueueRequest::ReservedGpus => frame(0, request::RESERVED_GPUS, |_| {}),
     }
 }
 
@@ -74,6 +77,7 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
                 reader.bounded_list(JOBS_PER_REQUEST_MAX, claim::read_job_id)?,
             ))
         }),
+        request::RESERVED_GPUS => fields.read(0, |_| Ok(QueueRequest::ReservedGpus)),
         request::TURNS => fields.read(1, read_token).map(QueueRequest::Turns),
         request::WAIT => fields.read(5, |reader| {
             let (token, job) = (read_token(reader)?, read_job_request(reader)?);
@@ -114,6 +118,7 @@ pub(super) fn encode_reply(reply: &QueueReply) -> Vec<u8> {
             hold::write_answer(out, *answer);
             out.optional_uint(*max_job_time);
         }),
+        QueueReply::ReservedGpus(gpu_mask) => frame(1, reply::RESERVED_GPUS, |out| out.uint(*gpu_mask)),
         QueueReply::Full(limit) => frame(1, reply::QUEUE_FULL, |out| out.uint(*limit)),
     }
 }
@@ -132,6 +137,7 @@ pub(super) fn decode_reply(kind: u64, fields: FrameFieldReader<'_>) -> Result<Qu
         reply::JOB_HELD => fields.read(hold::ANSWER_FIELD_COUNT + 1, |reader| {
             Ok(QueueReply::Held(hold::read_answer_for_job(reader)?, reader.optional_uint()?))
         }),
+        reply::RESERVED_GPUS => fields.read(1, Reader::uint).map(QueueReply::ReservedGpus),
         reply::QUEUE_FULL => fields.read(1, Reader::uint).map(QueueReply::Full),
         kind => Err(FrameError::UnknownKind(kind)),
     }

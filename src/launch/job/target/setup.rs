@@ -150,7 +150,8 @@ fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
 }
 
 fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
-    let (variables, is_any_visible) = gpu_env::env_hiding_reserved_gpus(&daemon.find_and_connect()?.1)?;
+    let (mut client, local_host) = daemon.find_and_connect()?;
+    let (variables, is_any_visible) = gpu_env::env_hiding_reserved_gpus(&local_host, client.reserved_gpus()?)?;
     command.envs(variables);
     if !is_any_visible {
         warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");

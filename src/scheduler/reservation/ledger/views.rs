@@ -37,6 +37,12 @@ impl ReservationLedger {
         })
     }
 
+    /// The GPUs that this network or another one on the machine has reserved.
+    #[must_use]
+    pub fn reserved_gpus(&self) -> u32 {
+        self.grants.iter().fold(self.measured.foreign_gpus, |gpu_mask, grant| gpu_mask | grant.gpu_mask())
+    }
+
     /// The jobs that run on this host.
     pub fn held_jobs(&self) -> impl Iterator<Item = RunningJob<'_>> {
         self.grants.iter().filter_map(|grant| {
