@@ -339,7 +339,7 @@ grep -q '^node3 --user --scope .* hold supervise' /tmp/scopes
 fn target_with_older_peermon_is_avoided() {
     run(r#"
 start_ada_network 0 0
-set_load 4 2
+set_load 4 8
 cat >/tmp/older <<'END'
 #!/bin/sh
 [ "$2" = protocol ] && echo peermon-hold-1. || touch /tmp/older-was-used
@@ -347,8 +347,8 @@ END
 chmod +x /tmp/older
 on 3 mount --bind /tmp/older /mnt/peermon
 exits 125 'no current peermon on node3 that can keep a detached job' submit --exclude node4 -- true
-best_is_node3() { [ "$(on 2 peermon query | head -1)" = node3 ]; }
-eventually best_is_node3
+is_node4_busy() { [ "$(on 2 peermon query --where 'load > 7')" = node4 ]; }
+eventually is_node4_busy
 exits 0 'no current peermon on node3' submit -- ./job >id
 eventually has_started "$(<id)"
 same "$(cat runs.*)" node4
