@@ -100,7 +100,7 @@ fn cancel_ends_foreground_jobs_and_logins() {
     run(r#"
 start_group 1 1 1
 ada 1 run --gpu 1 --name foreground -- sh -c 'echo $$ >foreground; exec sleep 300' &
-login ada 1 smarterSSH --gpu 1 -- 'setsid sleep 300 & echo $$ $! >session; wait' &
+login ada 1 smarterSSH --gpu 1 --wait 60 -- 'setsid sleep 300 & echo $$ $! >session; wait' &
 bob 1 run --detach --gpu 1 --name spared -- sleep 300
 eventually lists 'None:running foreground:running' ada 2 jobs
 eventually lists spared:running bob 2 jobs
