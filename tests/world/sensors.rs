@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use peermon::facts::Gpus;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -153,9 +154,10 @@ fn gpu_users_follow_privacy_settings() {
             return;
         };
         machine.wait_until("the GPU is reported", Duration::from_secs(60), |row| row["gpus"] == 1);
-        let gossiped = &machine.local_row().unwrap()["gpu_list"][0];
-        assert_eq!(gossiped["users"].as_u64(), user_count, "{settings}");
-        assert_eq!(gossiped["user_names"].as_array().map_or(0, Vec::len), name_count, "{settings}");
+        assert_eq!(machine.local_row().unwrap()["gpu_list"][0]["users"].as_u64(), user_count, "{settings}");
+        let table = machine.host.client().hosts().unwrap();
+        let gossiped = Gpus::from_host_including_unusable(&table.hosts[0]).unwrap();
+        assert_eq!(gossiped.list[0].user_names.len(), name_count, "{settings}");
         // The GPU's process is init. Root sees its own name unless presence is hidden.
         let listing: Value = serde_json::from_str(&machine.host.stdout("gpus --json")).unwrap();
         let own_name_count = name_count.max(usize::from(user_count.is_some() && nix::unistd::geteuid().is_root()));
