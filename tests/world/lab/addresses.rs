@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::harness::{AddressFamily, Host, Lab};
 use super::{in_lab, in_lab_with_nft};
+use crate::support::wait::{ensure, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -484,12 +485,16 @@ fn interface_addresses_match_netlink() {
             "link set wide down\nlink set ens4 down\n",
         ] {
             lab[0].network.ip(commands);
-            let (interfaces, mut netlink) =
-                lab[0].network.within(|| (peermon::os::net::addresses::local_addresses(), netlink_addresses()));
-            let mut interfaces: Vec<_> = interfaces.into_iter().map(|local| (local.interface, local.address)).collect();
-            interfaces.sort();
-            netlink.sort();
-            assert_eq!(interfaces, netlink, "after {commands}");
+            // The kernel adds link-local addresses a moment after a link comes up, possibly between the two readings.
+            eventually(|| {
+                let (interfaces, mut netlink) =
+                    lab[0].network.within(|| (peermon::os::net::addresses::local_addresses(), netlink_addresses()));
+                let mut interfaces: Vec<_> =
+                    interfaces.into_iter().map(|local| (local.interface, local.address)).collect();
+                interfaces.sort();
+                netlink.sort();
+                ensure(interfaces == netlink, format_args!("{interfaces:?} is not {netlink:?} after {commands}"))
+            });
         }
     });
 }
