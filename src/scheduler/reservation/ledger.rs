@@ -5,6 +5,7 @@
 
 mod claims;
 mod credit;
+mod decay;
 mod grant;
 mod holds;
 mod measurements;

@@ -1,8 +1,10 @@
 //! Each user's share of this host, now and in the recent past.
 
 use std::collections::BTreeMap;
+use std::f64::consts::LN_2;
 use std::time::Duration;
 
+use super::decay::weight_after;
 use super::request::User;
 
 const HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
@@ -36,7 +38,7 @@ pub(super) struct UsageAccounts(BTreeMap<User, Account>);
 impl UsageAccounts {
     /// Lets time pass at the current shares.
     pub fn advance(&mut self, elapsed: Duration) {
-        let weight = 1.0 - (-elapsed.div_duration_f64(HALF_LIFE)).exp2();
+        let weight = weight_after(elapsed.div_duration_f64(HALF_LIFE) * LN_2);
         self.0.retain(|_, account| {
             account.past_share += (account.current_share - account.past_share) * weight;
             account.current_share > 0.0 || account.past_share >= PAST_SHARE_MIN
