@@ -45,7 +45,10 @@ fn check_first_steps(guest: &Guest) -> String {
     // The best host changes with the simulated loads.
     check_contains(&run_in_demo("smarterSSH -i"), &["node"]);
     let doctor = guest.shell(&format!("{export_socket}\npeermon doctor"));
-    check_contains(&doctor.stdout, &["ok    daemon ", "ok    metrics "]);
+    for check in ["daemon", "metrics"] {
+        let has_passed = |line: &str| line.split_whitespace().take(2).eq(["ok", check]);
+        assert!(doctor.stdout.lines().any(has_passed), "{check}: {}", doctor.stdout);
+    }
     doctor.stdout
 }
 
