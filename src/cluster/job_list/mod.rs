@@ -6,7 +6,7 @@
 //! # Invariants
 //!
 //! - A request gets at most one reply, which is no longer than the request, so the protocol cannot amplify traffic.
-//! - Requests and replies to one host together stay within [`HOST_RATE`], which leaves room for gossip and claims in
+//! - Requests and replies to one host together stay within `HOST_RATE`, which leaves room for gossip and claims in
 //!   that host's budget for a member.
 //! - The memory and the time that other hosts can make this one spend are bounded.
 
