@@ -107,7 +107,7 @@ fn invalid_requests_are_refused_without_leaks() {
             (&[0x9f; 4_000], wrong_protocol),
             (b"\0\0\0\x04\xff\xff\xff\xff", "malformed frame"),
             (&trailing, "malformed frame"),
-            (b"\0\0\0\x03\x82\x01\x17", "unknown frame type 23 from a newer version"),
+            (b"\0\0\0\x04\x82\x01\x18\xff", "unknown frame type 255 from a newer version"),
             (b"\0\0\0\x03\x82\x02\x00", "unsupported client protocol version 2 (expected 1)"),
         ];
         for (payload, expected_reason) in invalid_requests {
