@@ -26,7 +26,7 @@ impl JobScope {
     pub const ALL: [Self; 4] = [Self::All, Self::Own, Self::OwnGpus, Self::Public];
 }
 
-/// Who asks, and for what.
+/// The user who requests a job list, and its scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Viewer {
     /// The user name, if the client has one.

@@ -28,7 +28,7 @@ pub(crate) fn copy(path: &Path, output: &mut impl Write, mut is_growing: impl Fn
     }
 }
 
-/// Each pass opens the file anew, because NFS shows another host's writes promptly only at that point.
+/// Each pass reopens the file, because NFS shows another host's writes promptly only at that point.
 fn open(path: &Path, offset: u64) -> io::Result<(File, u64)> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));

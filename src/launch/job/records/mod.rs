@@ -9,7 +9,7 @@
 //! | `end.json` | the [`End`] of a job that started |
 //!
 //! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
-//! the name exists. Whoever creates `start.json` therefore decides, once, whether the job starts.
+//! the name exists. The process that creates `start.json` therefore decides, once, whether the job starts.
 
 mod format;
 mod process;

@@ -118,7 +118,7 @@ fn job_longer_than_the_limit_is_refused() {
 }
 
 #[test]
-fn throttled_user_is_not_told_of_a_limit() {
+fn throttling_is_not_reported_as_a_limit() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     for number in 0..5 {
         assert_eq!(job("ada", number, 4).ask(&mut ledger, u64::from(number) * 120).0, Given(0b1111));
