@@ -105,8 +105,7 @@ impl SshDrainClient {
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
         );
         let sudo = if self.is_private_daemon { "" } else { &sudo };
-        let exec_if_found_script = format!(r#"command -v "$peermon" >/dev/null && exec "$peermon" {action}"#);
-        let search_script = remote_shell::script_trying_each_executable(&exec_if_found_script);
+        let search_script = remote_shell::script_trying_each_executable(&format!(r#"exec "$peermon" {action}"#));
         remote_shell::command_line(&format!("{sudo}{search_script}; exit {EXIT_NOT_FOUND}"), [])
     }
 

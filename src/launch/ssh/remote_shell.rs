@@ -11,9 +11,11 @@ const EXECUTABLE_LOCATIONS: &str = concat!(
     r#""${XDG_DATA_HOME:-$HOME/.local/share}/peermon/net/bin/peermon""#,
 );
 
-/// A script that runs `attempt` with `$peermon` set to each possible location. `attempt` must `exec` if it succeeds.
+/// A script that runs `attempt` with `$peermon` set to each location that exists. `attempt` must `exec` if it succeeds.
 pub(crate) fn script_trying_each_executable(attempt_script: &str) -> String {
-    format!("for peermon in {EXECUTABLE_LOCATIONS}; do {attempt_script}; done")
+    format!(
+        r#"for peermon in {EXECUTABLE_LOCATIONS}; do command -v "$peermon" >/dev/null || continue; {attempt_script}; done"#
+    )
 }
 
 /// Runs `script` in `/bin/sh`. The arguments become `$0`, `$1` and so on, to be decoded with `printf %b`.
