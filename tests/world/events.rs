@@ -114,6 +114,8 @@ fn example_notifiers_send_each_event_once_across_restarts() {
     fs::remove_file(format!("/proc/{}/root{scratch}/data", helper.0.id())).unwrap();
     expect_post("recovered", "disk.scratch");
 
+    // Each recipe polls by itself, and a crash would lose an event that only one of them has seen.
+    wait_for_output("cat mailbox", "recovered");
     // A crash loses the drain event, so the daemon logs it again.
     host.signal(Signal::SIGKILL);
     host.start("alone");
