@@ -1,4 +1,5 @@
-//! Sets `PEERMON_LONG_VERSION`, the text of `--version`: the version and, if it is known, the commit.
+//! Sets `PEERMON_LONG_VERSION`, the text of `--version`: the version and, if it is known, the commit. Also gives the linker
+//! the code layout of release packages.
 #![allow(clippy::disallowed_macros, clippy::disallowed_methods, reason = "Cargo's interface to build scripts")]
 
 use std::path::Path;
@@ -11,6 +12,9 @@ const SOURCES: [&str; 5] = ["src", "completions", "build.rs", "Cargo.toml", "Car
 /// `git archive` and `packaging/build tar` write the commit to this file.
 const ARCHIVE_COMMIT_FILE: &str = "packaging/COMMIT";
 
+/// Only the profile `dist` uses this script, because the linkers gold and mold cannot read it.
+const LINKER_SCRIPT: &str = "packaging/text-layout.ld";
+
 /// The number of hexadecimal digits shown. Git's own abbreviation varies between clones.
 const COMMIT_LEN: usize = 7;
 
@@ -20,14 +24,22 @@ fn main() {
     let commit = if is_development_build() { None } else { find_commit() };
     let suffix = commit.map_or_else(String::new, |commit| format!(" ({commit})"));
     println!("cargo::rustc-env=PEERMON_LONG_VERSION={version}{suffix}");
+    if is_profile("dist") {
+        let root = env::var("CARGO_MANIFEST_DIR").expect("Cargo sets the directory");
+        rerun_if_changed(LINKER_SCRIPT);
+        println!("cargo::rustc-link-arg-bins=-Wl,-T,{root}/{LINKER_SCRIPT}");
+    }
 }
 
 /// The profiles `dev` and `optimised` omit the commit, because every commit would recompile the crate and its tests.
 fn is_development_build() -> bool {
+    env::var("PROFILE").is_ok_and(|profile| profile == "debug") || is_profile("optimised")
+}
+
+fn is_profile(name: &str) -> bool {
     // PROFILE names only the base profile. OUT_DIR is PROFILE/build/PACKAGE/out.
     let out_dir = env::var_os("OUT_DIR").unwrap_or_default();
-    env::var("PROFILE").is_ok_and(|profile| profile == "debug")
-        || Path::new(&out_dir).ancestors().nth(3).is_some_and(|dir| dir.ends_with("optimised"))
+    Path::new(&out_dir).ancestors().nth(3).is_some_and(|dir| dir.ends_with(name))
 }
 
 fn find_commit() -> Option<String> {
