@@ -16,7 +16,7 @@ use super::clients::snapshot::{NetworkDiagnostics, Snapshot, SnapshotRequest};
 use super::command::{CoreCommand, ReloadedConfig};
 use super::file_limit::SPARE_FDS_THRESHOLD;
 use super::files::ConfigFilesInUse;
-use super::gpu_marks::GpuMarks;
+use super::gpu_locks::GpuMarks;
 use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
 use super::net::job_list::{HostUsers, JobListService};

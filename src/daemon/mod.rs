@@ -13,7 +13,7 @@ mod core;
 mod demo_users;
 mod file_limit;
 mod files;
-mod gpu_marks;
+mod gpu_locks;
 mod hints;
 mod log;
 mod net;

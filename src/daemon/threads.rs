@@ -14,7 +14,7 @@ use super::clients::{self, ClientListener};
 use super::command::CoreCommand;
 use super::core::CoreThread;
 use super::files::ConfigFilesInUse;
-use super::gpu_marks::GpuMarks;
+use super::gpu_locks::GpuMarks;
 use super::log::Log;
 use super::net::transport::Transport;
 use super::net::{address, seeds};

@@ -5,7 +5,7 @@
 pub mod clock;
 pub(crate) mod entropy;
 pub mod fs;
-pub(crate) mod gpu_mark;
+pub(crate) mod gpu_lock;
 pub(crate) mod journal;
 pub(crate) mod logind;
 pub mod net;

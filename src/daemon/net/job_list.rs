@@ -9,7 +9,7 @@ use crate::cluster::job_list::snapshot::{LocalJob, LocalJobs};
 use crate::cluster::job_list::{JobListEndpoint, Snapshots};
 use crate::cluster::membership::Membership;
 use crate::config::daemon::UserSharingSettings;
-use crate::daemon::gpu_marks::GpuMarks;
+use crate::daemon::gpu_locks::GpuMarks;
 use crate::daemon::sensors::external::ExternalFacts;
 use crate::facts::{Gpus, HostFacts, SchedulingPolicy, host_view_from_row};
 use crate::model::job::{JobId, Resources};

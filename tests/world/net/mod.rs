@@ -3,7 +3,7 @@
 mod arguments;
 mod commands;
 mod failures;
-mod gpu_marks;
+mod gpu_locks;
 mod isolation;
 mod lifecycle;
 mod platforms;

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 
 use super::ending::{self, TIME_LIMIT_SIGNAL};
-use super::gpu_marks::{self, MarkOutcome};
+use super::gpu_locks::{self, MarkOutcome};
 use super::hold::DaemonAddress;
 use super::processes::JobProcesses;
 use super::wrong_gpu::WrongGpuCheck;
@@ -31,7 +31,7 @@ use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
-use crate::os::gpu_mark::GpuMark;
+use crate::os::gpu_lock::GpuMark;
 use crate::os::process::background::{self, RESERVATION_PIPE_FD_MIN, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
@@ -132,7 +132,7 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
         signal_hook::flag::register(signal, Arc::clone(&is_cancelled))?;
     }
     let mut job = JobProcesses::new(config.leader, config.ticket.request);
-    let (outcome, marks) = gpu_marks::take_all(&config.gpu_ids);
+    let (outcome, marks) = gpu_locks::take_all(&config.gpu_ids);
     let mut holder = Holder::new(config.clone(), marks);
     if outcome == MarkOutcome::Taken {
         holder.release();

@@ -6,7 +6,7 @@ mod channel;
 mod descendants;
 pub mod detach;
 mod ending;
-mod gpu_marks;
+mod gpu_locks;
 mod hold;
 pub mod holder;
 mod host_watch;

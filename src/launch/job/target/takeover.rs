@@ -9,7 +9,7 @@ use std::{env, io, thread};
 
 use crossbeam::channel;
 
-use super::gpu_marks::{self, MarkOutcome};
+use super::gpu_locks::{self, MarkOutcome};
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, JobControl, JobKind};
 use super::shell_warnings;
@@ -184,7 +184,7 @@ pub(crate) fn exec_shell(
 fn try_hold_reservation(ticket: &ReservationTicket) -> Result<FirstHold, TakeoverError> {
     let (client, local_host) = ticket.daemon.find_and_connect()?;
     let daemon = DaemonAddress::of(&client)?;
-    let mut gpu_ids = if ticket.has_gpus() { gpu_marks::fetch_ids(client)? } else { Vec::new() };
+    let mut gpu_ids = if ticket.has_gpus() { gpu_locks::fetch_ids(client)? } else { Vec::new() };
     let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
     let gpu_mask = match reply.answer {
         Some(HoldReservationAnswer::Held { devices, .. }) => devices,

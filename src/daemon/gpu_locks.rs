@@ -18,7 +18,7 @@ use crate::facts::GpuReservation;
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::os::clock;
-use crate::os::gpu_mark::{GpuMark, MarkKind, MarkState};
+use crate::os::gpu_lock::{GpuMark, MarkKind, MarkState};
 
 /// Least time between probes while no request waits. These probes cause no wake-up of their own.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use crate::client::{Client, ClientError};
 use crate::model::gpu_id::GpuId;
-use crate::os::gpu_mark::{GpuMark, MarkKind};
+use crate::os::gpu_lock::{GpuMark, MarkKind};
 
 /// What a new holder reports to the job's first process, as one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
