@@ -13,7 +13,7 @@ use peermon::model::{
     Age, Aged, Destination, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp, Version,
 };
 use peermon::wire::datagram;
-use peermon::wire::limits::{HOSTS_MAX, SEAL_OVERHEAD};
+use peermon::wire::limits::{ENCRYPTION_OVERHEAD, HOSTS_MAX};
 
 /// Datagrams per batch, enough to make the cost of reading the clock negligible.
 const BATCH: u32 = 1_000;
@@ -42,9 +42,9 @@ fn main() {
     println!("{:<58} {:>6} {:>9}", "", "bytes", "time");
 
     let print_row = |label: &str, bytes: usize, time: Duration| println!("{label:<58} {bytes:>6} {time:>9.2?}");
-    let plaintext = datagram::encode(&bundle, DATAGRAM_DEFAULT - SEAL_OVERHEAD).remove(0);
+    let plaintext = datagram::encode(&bundle, DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD).remove(0);
     let encode =
-        median_time(|| drop(black_box(datagram::encode(black_box(&bundle), DATAGRAM_DEFAULT - SEAL_OVERHEAD))));
+        median_time(|| drop(black_box(datagram::encode(black_box(&bundle), DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD))));
     let decode = median_time(|| drop(black_box(datagram::decode(black_box(&plaintext)))));
     let seal_time = median_time(|| drop(black_box(seal(&mut sender, now, &destination, &bundle))));
     print_row("encode a full bundle", plaintext.len(), encode);
@@ -69,11 +69,11 @@ fn main() {
         });
         print_row(&format!("reject {label}"), datagram.len(), time);
     };
-    time_rejection("another protocol", b"GET / HTTP/1.1\r\n\r\n", RejectReason::NotOurs);
+    time_rejection("another protocol", b"GET / HTTP/1.1\r\n\r\n", RejectReason::NotPeermon);
     time_rejection("a replay", &datagram, RejectReason::Replay);
     let mut damaged = seal(&mut sender, now, &destination, &bundle);
     damaged[100] ^= 1;
-    time_rejection("a corrupt datagram", &damaged, RejectReason::DoesNotOpen);
+    time_rejection("a corrupt datagram", &damaged, RejectReason::DecryptionFailed);
 
     let hello = median_time(|| drop(black_box(sender.hello(now, receiver_member.address))));
     print_row("create a hello", sender.hello(now, receiver_member.address).datagrams[0].len(), hello);
@@ -149,7 +149,7 @@ fn full_bundle() -> Message {
         Aged { age: Age::from_hundredths(300 + number), value: Record::Report(report) }
     };
     let bundle = |count: u32| Message::Bundle { records: (0..count).map(report).collect() };
-    let fits = |count: &u32| datagram::encode(&bundle(*count), DATAGRAM_DEFAULT - SEAL_OVERHEAD).len() == 1;
+    let fits = |count: &u32| datagram::encode(&bundle(*count), DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD).len() == 1;
     bundle((1..200).take_while(fits).last().unwrap())
 }
 

@@ -292,7 +292,7 @@ fn signed_host(number: usize) -> (HostMetadata, Report) {
         unsigned_host(HostMetadata { session: keys.session(), ..host_metadata(number, &[]) });
     let chain = HashChain::new(&keys, metadata.version.incarnation, 0);
     let ((base, anchor), (link, next_link)) =
-        (chain.initial_sequence_and_hash(), chain.hashes_for_sequence(report.version.sequence).unwrap());
+        (chain.anchor_sequence_and_hash(), chain.hashes_for_sequence(report.version.sequence).unwrap());
     metadata.signed = Some(Box::new(OriginProof { key: keys.public_key().unwrap(), base, anchor, signature: [0; 64] }));
     sign_metadata(&keys, &mut metadata);
     report.link = Some(ChainLink { link, mac: report_mac(&next_link, &report) });

@@ -17,7 +17,7 @@ const CONNTRACK_TIMEOUT: Duration = Duration::from_secs(120);
 pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
     let cases = [(32, 5.0, None), (100, 5.0, None), (250, 20.0, Some((12.0, 5.0)))];
     for (hosts, interval, broadcasts) in cases {
-        for omission in [None, Some(ProtocolMechanism::StayingRelays)] {
+        for omission in [None, Some(ProtocolMechanism::StableRelays)] {
             let mut fleet = Fleet::new(7).interval(seconds(interval));
             fleet = omission.into_iter().fold(fleet, Fleet::without_mechanism).hosts(hosts);
             fleet.run(seconds(60.0)).reset_counters();
@@ -81,13 +81,13 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
 pub fn ablation(report: &mut Report, effort: Effort) {
     let cases = [
         None,
-        Some(ProtocolMechanism::Groups),
-        Some(ProtocolMechanism::Holding),
-        Some(ProtocolMechanism::StayingRelays),
-        Some(ProtocolMechanism::Looks),
-        Some(ProtocolMechanism::Comparisons),
-        Some(ProtocolMechanism::Watching),
-        Some(ProtocolMechanism::FewWatchers),
+        Some(ProtocolMechanism::RelayGroups),
+        Some(ProtocolMechanism::RelayBatching),
+        Some(ProtocolMechanism::StableRelays),
+        Some(ProtocolMechanism::OverdueReportRequests),
+        Some(ProtocolMechanism::PeriodicDigestSync),
+        Some(ProtocolMechanism::FailureDetection),
+        Some(ProtocolMechanism::ReducedWatcherCount),
     ];
     let (hosts, interval) = (100, 5.0);
     for omission in cases {

@@ -17,7 +17,7 @@ pub(crate) enum CriteriaError {
     ConflictingPolicies(PolicyName),
     /// The environment.
     #[error(transparent)]
-    Variable(#[from] EnvVariableError),
+    InvalidEnvVariable(#[from] EnvVariableError),
 }
 
 /// Merges flags, environment, files and defaults, in that order of precedence. `--exclude-self` is applied later, because only the
@@ -67,11 +67,11 @@ pub(crate) fn build_criteria(
 
 /// The filters of `--where`, `--gpu`, `--mem-free` and `--cores`.
 fn build_filters(flags: &ChooseArgs) -> Vec<Filter> {
-    let at_least = |field: &str, min: String| {
+    let minimum_filter = |field: &str, min: String| {
         format!("{field} >= {min}").parse().expect("a comparison of a field with a number is valid")
     };
-    let memory = flags.mem_free.map(|MemorySize(bytes)| at_least("mem", size::format_exact(bytes)));
-    let cores = flags.cores.map(|Count(cores)| at_least("cores", cores.to_string()));
+    let memory = flags.mem_free.map(|MemorySize(bytes)| minimum_filter("mem", size::format_exact(bytes)));
+    let cores = flags.cores.map(|Count(cores)| minimum_filter("cores", cores.to_string()));
     let gpus = flags.gpu.clone().map(Filter::for_gpus);
     flags.filters.iter().cloned().chain(gpus).chain(memory).chain(cores).collect()
 }

@@ -16,10 +16,10 @@ pub(crate) fn append_expired_hosts(query: &HostQuery, table: &mut HostTable) {
     merge_expired_hosts(table, &fetch_expired_hosts(&query.settings, &query.daemon).unwrap_or_default());
 }
 
-/// Appends the hosts in `down` whose names are not in `table`.
-pub(crate) fn merge_expired_hosts(table: &mut HostTable, down: &[HostView]) {
+/// Appends the hosts in `expired_hosts` whose names are not in `table`.
+pub(crate) fn merge_expired_hosts(table: &mut HostTable, expired_hosts: &[HostView]) {
     let mut names: BTreeSet<HostName> = table.hosts.iter().map(|host| host.name.clone()).collect();
-    table.hosts.extend(down.iter().filter(|host| names.insert(host.name.clone())).cloned());
+    table.hosts.extend(expired_hosts.iter().filter(|host| names.insert(host.name.clone())).cloned());
 }
 
 /// A row without metrics for each host that the history records as down. `None` if the daemon keeps no history.

@@ -56,7 +56,7 @@ impl Failure {
 
     /// Uses exit code 1, on which `parallel --limit` starts no more jobs. On 2 it would kill a running job.
     #[must_use]
-    pub fn with_general_failure_exit_code(self) -> Self {
+    pub fn with_generic_exit_code(self) -> Self {
         Self { exit: Exit::Failed, ..self }
     }
 

@@ -77,7 +77,7 @@ impl HostQuery {
                 CriteriaError::ConflictingPolicies(_) => {
                     "remove one of them; only --policy classic can be combined with these flags".to_owned()
                 }
-                CriteriaError::Variable(error) => format!("correct or unset {}", error.variable),
+                CriteriaError::InvalidEnvVariable(error) => format!("correct or unset {}", error.variable),
             };
             Failure::new(Exit::Usage, error, hint)
         })?;
@@ -130,13 +130,13 @@ impl HostQuery {
     /// Also accepts hosts whose matching GPUs are busy, so that the request can queue there.
     pub fn including_busy_gpus(mut self) -> Self {
         if let Some(request) = &self.flags.gpu {
-            let (free_gpus, any_gpus) =
+            let (free_gpu_filter, any_gpu_filter) =
                 (Filter::for_gpus(request.clone()), Filter::for_gpus(request.clone().including_busy()));
             self.criteria
                 .filters
                 .iter_mut()
-                .filter(|filter| **filter == free_gpus)
-                .for_each(|filter| *filter = any_gpus.clone());
+                .filter(|filter| **filter == free_gpu_filter)
+                .for_each(|filter| *filter = any_gpu_filter.clone());
         }
         self
     }
@@ -297,14 +297,14 @@ impl HostQuery {
     ) -> Option<Failure> {
         let HostCounts { eligible, listed_host_count, min_hosts, requested } = *counts;
         let min_hosts = self.min.map_or(min_hosts, |Count(min)| min as usize);
-        let exclusions = || summarize_exclusions(ranking);
+        let exclusion_summary = || summarize_exclusions(ranking);
         if eligible == 0 && min_hosts > 0 {
-            let message = format!("no host is eligible ({}){}", exclusions(), self.explain_filters(table));
+            let message = format!("no host is eligible ({}){}", exclusion_summary(), self.explain_filters(table));
             return Some(self.too_few_hosts_error(message, table));
         }
         if eligible < min_hosts {
             let (subject, verb) = if eligible == 1 { ("1 host", "is") } else { (&*format!("{eligible} hosts"), "are") };
-            let message = format!("{subject} {verb} eligible, fewer than --min {min_hosts} ({})", exclusions());
+            let message = format!("{subject} {verb} eligible, fewer than --min {min_hosts} ({})", exclusion_summary());
             return Some(self.too_few_hosts_error(message, table));
         }
         let requested = requested.filter(|_| self.is_strict()).unwrap_or(0);
@@ -340,8 +340,10 @@ pub(crate) fn check_filter_names(filters: &[Filter], table: &HostTable) -> Resul
 pub(crate) fn unknown_host_hint(name: &str, table: &HostTable) -> String {
     let names: Vec<&str> = table.hosts.iter().flat_map(|host| [host.name.short(), host.name.as_str()]).collect();
     // node9 is not a misspelling of node1.
-    let digits = |name: &str| name.replace(|char: char| !char.is_ascii_digit(), "").trim_start_matches('0').to_owned();
-    let names: Vec<&str> = names.into_iter().filter(|known_name| digits(known_name) == digits(name)).collect();
+    let host_number =
+        |name: &str| name.replace(|char: char| !char.is_ascii_digit(), "").trim_start_matches('0').to_owned();
+    let names: Vec<&str> =
+        names.into_iter().filter(|known_name| host_number(known_name) == host_number(name)).collect();
     closest_match(name, &names).map_or_else(
         || "run 'peermon query --all' to list the hosts".to_owned(),
         |suggestion| format!("did you mean '{suggestion}'?"),

@@ -13,8 +13,8 @@ use crate::model::job_list::JobScope;
 use crate::os::process::{privileges, processes};
 
 /// Each listing asks every host, so a result is reused for this long, and longer for each job in it.
-const LIST_LIFETIME: Duration = Duration::from_secs(2);
-const LIST_LIFETIME_PER_JOB: Duration = Duration::from_micros(500);
+const CACHE_TTL: Duration = Duration::from_secs(2);
+const CACHE_TTL_PER_JOB: Duration = Duration::from_micros(500);
 
 /// The latest job list, or the failure to fetch it.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl JobListCache {
             let reply = query.settings.request(&query.daemon, |client| client.list_jobs(self.scope));
             let list = reply.map(|(_, list, _)| Arc::new(list));
             let job_count = list.as_ref().map_or(0, |list| u32::try_from(list.jobs.len()).unwrap_or(u32::MAX));
-            (Instant::now() + LIST_LIFETIME + LIST_LIFETIME_PER_JOB * job_count, list)
+            (Instant::now() + CACHE_TTL + CACHE_TTL_PER_JOB * job_count, list)
         };
         self.entry.get_or_insert_with(fetch).1.clone()
     }
@@ -51,15 +51,15 @@ impl OwnGpus {
     }
 
     /// For a command that prints `table` once, which is still useful without the name.
-    pub fn add_name_or_warn(query: &HostQuery, table: &mut HostTable, console: &Console) {
-        if let Err(failure) = Self::new().add_name(query, table) {
+    pub fn add_user_name_or_warn(query: &HostQuery, table: &mut HostTable, console: &Console) {
+        if let Err(failure) = Self::new().add_user_name(query, table) {
             console.warn(format_args!("cannot find out which GPUs are yours: {}", failure.message));
         }
     }
 
     /// Adds the user's name to those GPUs in `table`.
-    pub fn add_name(&mut self, query: &HostQuery, table: &mut HostTable) -> Result<(), Failure> {
-        if !table.hosts.iter().any(Gpus::has_unnamed_user) {
+    pub fn add_user_name(&mut self, query: &HostQuery, table: &mut HostTable) -> Result<(), Failure> {
+        if !table.hosts.iter().any(Gpus::has_unidentified_user) {
             return Ok(());
         }
         let list = match self.0.fetch(query) {
@@ -70,7 +70,7 @@ impl OwnGpus {
         let name = processes::user_name(privileges::current_uid());
         for host in &mut table.hosts {
             if let Some((_, slots)) = list.own_gpus.iter().find(|(name, _)| *name == host.name) {
-                Gpus::name_user(host, *slots, &name);
+                Gpus::attribute_gpus_to_user(host, *slots, &name);
             }
         }
         Ok(())

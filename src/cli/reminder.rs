@@ -35,8 +35,10 @@ pub(crate) fn missing_cluster_key_warning(client: &mut Client, environment: &Env
 /// Warns once that some hosts run an older version that reports fewer metrics.
 pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Environment) -> Option<String> {
     let available: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_available()).collect();
-    let older_count =
-        available.iter().filter(|host| !HostFlags::are_reported_by(host) && Gpus::from_host(host).is_none()).count();
+    let older_count = available
+        .iter()
+        .filter(|host| !HostFlags::is_supported_by_host(host) && Gpus::from_host(host).is_none())
+        .count();
     if older_count == 0 || older_count == available.len() {
         return None;
     }

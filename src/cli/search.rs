@@ -8,7 +8,7 @@ use crate::model::{HostState, HostView};
 use crate::scheduler::placement::Filter;
 
 /// Bounds the work that one request can cause.
-const MAX_FILTER_LENGTH: usize = 500;
+const FILTER_CHARS_MAX: usize = 500;
 
 /// Text with one of these is always an expression.
 const FILTER_OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
@@ -16,8 +16,8 @@ const FILTER_OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
 /// Whether each host of `table` matches `text`, or a one-line error.
 pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
     let text = text.trim();
-    if text.chars().count() > MAX_FILTER_LENGTH {
-        return Err(format!("the filter is longer than {MAX_FILTER_LENGTH} characters"));
+    if text.chars().count() > FILTER_CHARS_MAX {
+        return Err(format!("the filter is longer than {FILTER_CHARS_MAX} characters"));
     }
     if text.contains(FILTER_OPERATORS) {
         return evaluate_filter(&parse_expression(text, table)?, table, show_users);

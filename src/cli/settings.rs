@@ -32,10 +32,10 @@ impl LoadedSettings {
     /// Loads the settings. Unknown keys are only warnings, because they may belong to a newer version.
     pub fn load(console: &Console) -> Result<Self, Failure> {
         let environment = Environment::of_process();
-        let (files, findings) = read_settings_files(&environment).map_err(|error| {
+        let (files, file_warnings) = read_settings_files(&environment).map_err(|error| {
             Failure::new(Exit::Usage, error, "correct the file; 'man peermon-daemon' lists the settings")
         })?;
-        for finding in findings {
+        for finding in file_warnings {
             console.warn(finding);
         }
         Ok(Self { environment, files, console: console.clone() })
@@ -176,15 +176,15 @@ fn other_users_network_advice(owner: &str) -> String {
 
 /// What to do about the daemon's write error, which reaches the client only as text.
 fn hint_for_write_error(reason: &str) -> &'static str {
-    const REMEDIES: [(&str, &str); 4] = [
+    const HINTS_BY_CAUSE: [(&str, &str); 4] = [
         ("no space", "free some disk space"),
         ("quota", "free some disk space"),
         ("read-only", "remount the daemon's state directory read-write"),
         ("permission denied", "give the daemon write access to its state directory"),
     ];
     let reason = reason.to_ascii_lowercase();
-    let known = REMEDIES.iter().find(|(cause, _)| reason.contains(cause));
-    known.map_or("check the file system of the daemon's state directory", |(_, remedy)| remedy)
+    let matching_entry = HINTS_BY_CAUSE.iter().find(|(cause, _)| reason.contains(cause));
+    matching_entry.map_or("check the file system of the daemon's state directory", |(_, remedy)| remedy)
 }
 
 /// Whether the user has a systemd unit for the daemon, as `install.sh --user` creates.

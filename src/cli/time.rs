@@ -8,7 +8,7 @@ use crate::model::parse::{self, ValueError};
 use crate::os::clock;
 
 /// The longest history that a daemon keeps, in seconds.
-const MAX_HISTORY_SECONDS: u64 = 24 * 3_600;
+const HISTORY_SECONDS_MAX: u64 = 24 * 3_600;
 
 fn to_local_time(unix_seconds: u64) -> Option<Zoned> {
     Some(Timestamp::from_second(unix_seconds.try_into().ok()?).ok()?.to_zoned(TimeZone::system()))
@@ -32,27 +32,27 @@ pub(crate) fn parse_seconds_ago(text: &str) -> Result<u64, Failure> {
     let now = now();
     let time = parse::time::parse_past(text, &now).map_err(usage_error)?;
     match now.timestamp().as_second().abs_diff(time.as_second()) {
-        seconds_ago @ 0..=MAX_HISTORY_SECONDS => Ok(seconds_ago),
+        seconds_ago @ 0..=HISTORY_SECONDS_MAX => Ok(seconds_ago),
         _ => Err(usage_error(ValueError::with_problem(text, "is too long ago: history covers at most 24 hours"))),
     }
 }
 
-fn format_with_layout(unix_seconds: u64, layout: &str) -> String {
+fn format_local_strftime(unix_seconds: u64, layout: &str) -> String {
     to_local_time(unix_seconds).map_or_else(|| format!("@{unix_seconds}"), |time| time.strftime(layout).to_string())
 }
 
 /// Formats a Unix time as a local date and time.
 pub(crate) fn format_local(unix_seconds: u64) -> String {
-    format_with_layout(unix_seconds, "%Y-%m-%dT%H:%M")
+    format_local_strftime(unix_seconds, "%Y-%m-%dT%H:%M")
 }
 
 /// Formats a Unix time with seconds and the local offset, such as `2026-03-01T14:05:09+01:00`.
 pub(crate) fn format_rfc3339(unix_seconds: u64) -> String {
-    format_with_layout(unix_seconds, "%Y-%m-%dT%H:%M:%S%:z")
+    format_local_strftime(unix_seconds, "%Y-%m-%dT%H:%M:%S%:z")
 }
 
 /// Returns a function that formats "this many seconds ago" as the time that the local clock showed then.
-pub(crate) fn seconds_ago_to_time_formatter() -> impl Fn(u64) -> String {
+pub(crate) fn past_time_formatter() -> impl Fn(u64) -> String {
     let now = clock::wall_seconds();
-    move |seconds_ago| format_with_layout(now.saturating_sub(seconds_ago), "%H:%M:%S")
+    move |seconds_ago| format_local_strftime(now.saturating_sub(seconds_ago), "%H:%M:%S")
 }

@@ -19,24 +19,24 @@ pub(crate) type LoadTrendByHost = BTreeMap<String, [Option<u16>; TREND_POINTS]>;
 
 /// The samples fetched so far.
 pub(crate) struct TrendCache {
-    started: Instant,
+    started_at: Instant,
     /// Keyed by the number of the sparkline step.
     loads: BTreeMap<u64, LoadByHost>,
 }
 
 impl TrendCache {
     pub fn new() -> Self {
-        Self { started: Instant::now(), loads: BTreeMap::new() }
+        Self { started_at: Instant::now(), loads: BTreeMap::new() }
     }
 
     /// The recent load of each host, oldest first. Only steps that are not cached are fetched.
     pub fn fetch(&mut self, query: &HostQuery) -> Result<LoadTrendByHost, Failure> {
-        let elapsed = self.started.elapsed().as_secs();
+        let elapsed = self.started_at.elapsed().as_secs();
         let first_step = elapsed / TREND_STEP_SECONDS;
         let last_step = first_step + TREND_POINTS as u64 - 1;
         self.loads.retain(|step, _| *step >= first_step);
-        let missing: Vec<u64> = (first_step..=last_step).filter(|step| !self.loads.contains_key(step)).collect();
-        for step in missing {
+        let missing_steps: Vec<u64> = (first_step..=last_step).filter(|step| !self.loads.contains_key(step)).collect();
+        for step in missing_steps {
             let seconds_ago = (last_step - step) * TREND_STEP_SECONDS + elapsed % TREND_STEP_SECONDS;
             let history = query.fetch_history(&HistoryQuery::Then(seconds_ago as u32))?;
             let hosts = history.hosts.iter().filter(|_| seconds_ago <= history.since_seconds);

@@ -60,8 +60,8 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
         ErrorKind::MissingRequiredArgument => format!("{argument} is missing"),
         // Use the first line of clap's message for the rare kinds.
         _ => {
-            let rendered = error.to_string();
-            let first_line = rendered.lines().next().unwrap_or("invalid usage");
+            let error_text = error.to_string();
+            let first_line = error_text.lines().next().unwrap_or("invalid usage");
             first_line.strip_prefix("error: ").unwrap_or(first_line).to_owned()
         }
     };

@@ -143,8 +143,8 @@ impl WatchScreen {
     pub fn draw(&mut self, text: &str, notes: &[String], console: &Console) -> Result<(), Failure> {
         let height = terminal_size().map_or(DEFAULT_HEIGHT, |(_, Height(rows))| rows.into());
         let frame = render_frame(text, notes, height);
-        let clear = if std::mem::replace(&mut self.is_first_frame, false) { "\x1b[2J" } else { "" };
-        console.print(&format!("{clear}{frame}"))
+        let clear_screen_code = if std::mem::replace(&mut self.is_first_frame, false) { "\x1b[2J" } else { "" };
+        console.print(&format!("{clear_screen_code}{frame}"))
     }
 }
 

@@ -135,7 +135,7 @@ fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> 
     let mut attempts = Vec::new();
     for candidate in candidates {
         // Check before connecting: an untrusted listener could stall the client by never accepting.
-        if let Some(reason) = untrusted_dir_owner(&candidate) {
+        if let Some(reason) = untrusted_dir_skip_reason(&candidate) {
             attempts.push(Attempt { at: candidate, why: reason });
             continue;
         }
@@ -156,7 +156,7 @@ fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> 
 }
 
 /// Returns a reason to skip the socket `candidate` if an untrusted user owns its directory.
-fn untrusted_dir_owner(candidate: &DaemonEndpoint) -> Option<SkipReason> {
+fn untrusted_dir_skip_reason(candidate: &DaemonEndpoint) -> Option<SkipReason> {
     let DaemonEndpoint::Unix(socket) = candidate else { return None };
     let exists = fs::symlink_metadata(socket).is_ok();
     let dir = fs::symlink_metadata(socket.parent()?).ok().filter(|_| exists)?;
@@ -169,8 +169,8 @@ fn connect_without_trust_check(location: &DaemonLocation, timeout: Duration) -> 
         DaemonLocation::Socket(path) => vec![DaemonEndpoint::Unix(path.clone())],
         DaemonLocation::Tcp(HostAddress::Address(address)) => vec![DaemonEndpoint::Tcp(*address)],
         DaemonLocation::Tcp(HostAddress::Name(name, port)) => {
-            let resolved = (name.as_str(), *port).to_socket_addrs();
-            resolved
+            let resolved_addresses = (name.as_str(), *port).to_socket_addrs();
+            resolved_addresses
                 .map_err(|error| ClientError::Settings(format!("{name}: {error}")))?
                 .map(DaemonEndpoint::Tcp)
                 .collect()

@@ -66,7 +66,7 @@ impl Client {
 
 impl ClientError {
     /// Whether an older daemon refused a request because it does not know that request type.
-    pub(crate) fn is_from_older_daemon(&self) -> bool {
+    pub(crate) fn is_unsupported_request(&self) -> bool {
         matches!(self, Self::Refused(reason) if UNKNOWN_REQUEST_PREFIXES.iter().any(|prefix| reason.starts_with(prefix)))
     }
 }

@@ -286,8 +286,8 @@ impl Client {
 /// Removes secondary addresses, such as 127.0.1.1, at which other machines cannot reach the host.
 fn without_unreachable_addresses(mut table: HostTable) -> HostTable {
     for host in &mut table.hosts {
-        let advertised = host.address;
-        host.addresses.retain(|address| *address == advertised || is_advertisable(*address));
+        let advertised_address = host.address;
+        host.addresses.retain(|address| *address == advertised_address || is_advertisable(*address));
     }
     table
 }

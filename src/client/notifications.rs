@@ -16,7 +16,7 @@ const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Calls `wake` on a new thread whenever the daemon needs a fresh GPU sample.
-pub(crate) fn on_sample_request(
+pub(crate) fn spawn_sample_request_listener(
     daemon: DaemonSelector,
     environment: Environment,
     mut wake: impl FnMut() + Send + 'static,
@@ -53,7 +53,7 @@ impl Subscription {
 
     /// Subscribes to changes in the turns of this process's jobs. The daemon passes over a process that does not subscribe
     /// again when the subscription ends.
-    pub fn open_turns(daemon: &DaemonSelector, environment: &Environment) -> Result<Self, ClientError> {
+    pub fn subscribe_to_queue(daemon: &DaemonSelector, environment: &Environment) -> Result<Self, ClientError> {
         Self::open(daemon, environment, SubscriptionTopic::Queue(super::queue::process_token()))
     }
 

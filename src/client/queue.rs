@@ -20,24 +20,24 @@ pub(super) fn process_token() -> ProcessToken {
 }
 
 impl Client {
-    /// Registers waiting jobs, oldest first, for as long as this process lives. Returns [`Client::queue_turns`]. If the queue
+    /// Registers waiting jobs, oldest first, for as long as this process lives. Returns [`Client::jobs_allowed_to_claim`]. If the queue
     /// is full, some of the jobs may have been registered.
     pub(crate) fn enqueue(&mut self, jobs: &[JobRequest]) -> Result<Vec<JobId>, ClientError> {
         for chunk in jobs.chunks(JOBS_PER_REQUEST_MAX) {
-            self.change_queue(QueueRequest::Enqueue(process_token(), chunk.to_vec()))?;
+            self.send_queue_update(QueueRequest::Enqueue(process_token(), chunk.to_vec()))?;
         }
-        self.queue_turns()
+        self.jobs_allowed_to_claim()
     }
 
     /// Withdraws this process's registration of the jobs.
     pub(crate) fn dequeue(&mut self, ids: &[JobId]) -> Result<(), ClientError> {
         ids.chunks(JOBS_PER_REQUEST_MAX)
-            .try_for_each(|chunk| self.change_queue(QueueRequest::Dequeue(process_token(), chunk.to_vec())))
+            .try_for_each(|chunk| self.send_queue_update(QueueRequest::Dequeue(process_token(), chunk.to_vec())))
     }
 
     /// This process's jobs that may ask hosts for a reservation, oldest first.
-    pub(crate) fn queue_turns(&mut self) -> Result<Vec<JobId>, ClientError> {
-        match self.exchange_with_queue(QueueRequest::Turns(process_token()))? {
+    pub(crate) fn jobs_allowed_to_claim(&mut self) -> Result<Vec<JobId>, ClientError> {
+        match self.send_queue_request(QueueRequest::Turns(process_token()))? {
             Reply::Queue(QueueReply::Turns(ids)) => Ok(ids),
             other => Err(self.unexpected_reply(other)),
         }
@@ -45,7 +45,7 @@ impl Client {
 
     /// Registers one job if necessary, and reports why it waits.
     pub(crate) fn report_waiting(&mut self, job: JobRequest, status: WaitStatus) -> Result<QueuePosition, ClientError> {
-        match self.exchange_with_queue(QueueRequest::Wait(process_token(), job, status))? {
+        match self.send_queue_request(QueueRequest::Wait(process_token(), job, status))? {
             Reply::Queue(QueueReply::Position(position)) => Ok(position),
             other => Err(self.unexpected_reply(other)),
         }
@@ -59,30 +59,30 @@ impl Client {
         job: JobRequest,
         intent: ClaimIntent,
     ) -> Result<Option<(ClaimAnswer, AnswerDetails)>, ClientError> {
-        match self.exchange_with_queue(QueueRequest::Claim(host, claim, job, intent))? {
+        match self.send_queue_request(QueueRequest::Claim(host, claim, job, intent))? {
             Reply::Queue(QueueReply::Claimed(answer, details)) => Ok(answer.map(|answer| (answer, details))),
             other => Err(self.unexpected_reply(other)),
         }
     }
 
-    fn change_queue(&mut self, request: QueueRequest) -> Result<(), ClientError> {
-        match self.exchange_with_queue(request)? {
+    fn send_queue_update(&mut self, request: QueueRequest) -> Result<(), ClientError> {
+        match self.send_queue_request(request)? {
             Reply::Ack => Ok(()),
             other => Err(self.unexpected_reply(other)),
         }
     }
 
     /// The reserved GPUs of the daemon's host, or `None` if the daemon is too old to report them.
-    pub(crate) fn reserved_gpus(&mut self) -> Result<Option<u32>, ClientError> {
-        match self.exchange_with_queue(QueueRequest::ReservedGpus) {
+    pub(crate) fn reserved_gpu_mask(&mut self) -> Result<Option<u32>, ClientError> {
+        match self.send_queue_request(QueueRequest::ReservedGpus) {
             Ok(Reply::Queue(QueueReply::ReservedGpus(gpu_mask))) => Ok(Some(gpu_mask)),
             Ok(other) => Err(self.unexpected_reply(other)),
-            Err(error) if error.is_from_older_daemon() => Ok(None),
+            Err(error) if error.is_unsupported_request() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    fn exchange_with_queue(&mut self, request: QueueRequest) -> Result<Reply, ClientError> {
+    fn send_queue_request(&mut self, request: QueueRequest) -> Result<Reply, ClientError> {
         match self.exchange(&Request::Queue(request))? {
             Reply::Queue(QueueReply::Full(limit)) => {
                 Err(ClientError::Refused(format!("{QUEUE_FULL_PREFIX} (the limit is {limit} per user on this host)")))

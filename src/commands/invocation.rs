@@ -101,7 +101,7 @@ pub struct Invocation {
     /// The arguments, including an implied subcommand.
     pub arguments: Vec<OsString>,
     /// The program name, if it is unknown and no subcommand was given.
-    pub unknown_name: Option<OsString>,
+    pub unknown_program_name: Option<OsString>,
 }
 
 impl Invocation {
@@ -122,11 +122,11 @@ impl Invocation {
         // Ansible runs the inventory script with options but no subcommand.
         if name == INVENTORY_LINK_NAME {
             arguments.insert(0, "inventory".into());
-            return Self { program: Program::Peermon, arguments, unknown_name: None };
+            return Self { program: Program::Peermon, arguments, unknown_program_name: None };
         }
         // Never start a daemon implicitly under an unknown name.
-        let unknown_name = (program.is_none() && is_option && !is_help_or_version).then(|| name.to_owned());
-        let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_name };
+        let unknown_program_name = (program.is_none() && is_option && !is_help_or_version).then(|| name.to_owned());
+        let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_program_name };
         invocation.expand_help_command();
         if invocation.is_ssh_or_mpigen_command() {
             invocation.expand_legacy_ips_option();
@@ -215,7 +215,7 @@ impl Invocation {
 
     /// Parses a valid command line without defining the other commands. Their heap, stack and code would stay resident in
     /// a daemon, and would slow down each process of a job. Help and errors are left to the full parser.
-    fn try_parse_alone<A: Args>(&self, name: &'static str) -> Option<A> {
+    fn try_parse_single_subcommand<A: Args>(&self, name: &'static str) -> Option<A> {
         if self.program != Program::Peermon || self.arguments.first()? != name {
             return None;
         }
@@ -226,11 +226,11 @@ impl Invocation {
     /// The command with its arguments.
     pub fn parse(&self) -> Result<Command, clap::Error> {
         let parsed = self
-            .try_parse_alone("daemon")
+            .try_parse_single_subcommand("daemon")
             .map(Command::Daemon)
-            .or_else(|| self.try_parse_alone("run").map(Command::Run))
-            .or_else(|| self.try_parse_alone("hold").map(Command::Hold))
-            .or_else(|| self.try_parse_alone("ssh-config").map(Command::SshConfig));
+            .or_else(|| self.try_parse_single_subcommand("run").map(Command::Run))
+            .or_else(|| self.try_parse_single_subcommand("hold").map(Command::Hold))
+            .or_else(|| self.try_parse_single_subcommand("ssh-config").map(Command::SshConfig));
         if let Some(command) = parsed {
             return Ok(command);
         }
@@ -253,7 +253,7 @@ mod tests {
         let split_args = |text: &str| text.split_whitespace().map(OsString::from).collect::<Vec<_>>();
         let invocation = Invocation::from_argv(split_args(command_line));
         assert_eq!((invocation.program, invocation.arguments), (program, split_args(arguments)), "{command_line}");
-        assert_eq!(invocation.unknown_name, None, "{command_line}");
+        assert_eq!(invocation.unknown_program_name, None, "{command_line}");
     }
 
     #[test]
@@ -276,7 +276,7 @@ mod tests {
         for name in ["peermon-old", "smarterssh2", "foo", "peermon.bak", "smarterSSH.pyc", ""] {
             for option in ["-p", "-c", "-ips", "--detach"] {
                 let invocation = Invocation::from_argv([name, option, "1"].map(OsString::from));
-                assert_eq!(invocation.unknown_name, Some(name.into()), "{name:?} {option}");
+                assert_eq!(invocation.unknown_program_name, Some(name.into()), "{name:?} {option}");
             }
         }
     }

@@ -65,11 +65,11 @@ pub fn main() -> ExitCode {
     install_panic_hook();
     let invocation = Invocation::from_argv(env::args_os());
     let console = Console::new(invocation.message_prefix());
-    let mut failed_starts = None;
+    let mut start_failure_counter = None;
     let result = match invocation.parse() {
-        _ if invocation.unknown_name.is_some() => Err(unknown_name_error(&invocation)),
+        _ if invocation.unknown_program_name.is_some() => Err(unknown_name_error(&invocation)),
         Ok(command) => {
-            failed_starts = daemon::failed_start_counter(&command);
+            start_failure_counter = daemon::failed_start_counter(&command);
             run(command, &console)
         }
         Err(error) => handle_parse_error(error, &invocation, &console),
@@ -77,8 +77,8 @@ pub fn main() -> ExitCode {
     result
         .unwrap_or_else(|failure| {
             console.print_failure(&failure);
-            if let Some(failed_starts) = failed_starts {
-                thread::sleep(failed_starts.record_failure(&failure.message));
+            if let Some(start_failure_counter) = start_failure_counter {
+                thread::sleep(start_failure_counter.record_failure(&failure.message));
             }
             failure.exit
         })
@@ -128,7 +128,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
 
 /// The error for options without a subcommand under an unknown program name.
 fn unknown_name_error(invocation: &Invocation) -> Failure {
-    let name = invocation.unknown_name.clone().unwrap_or_default();
+    let name = invocation.unknown_program_name.clone().unwrap_or_default();
     let first_arg: Vec<_> = invocation.arguments.iter().take(1).map(|first_arg| first_arg.to_string_lossy()).collect();
     let message = format!(
         "unknown program name '{}': a command is required before {}",
@@ -167,7 +167,7 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
             monitoring::report_usage_error(&failure, console)
         }
         usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(is_check_limit_option) => {
-            Err(failure.with_general_failure_exit_code())
+            Err(failure.with_generic_exit_code())
         }
         usage::ParseOutcome::UsageError(failure) => Err(failure),
     }

@@ -127,7 +127,7 @@ pub enum DaemonSettingsError {
     UnknownKeys(Vec<FileWarning>),
     /// An environment variable has an invalid value.
     #[error("{name}: {error}")]
-    Variable {
+    InvalidEnvVariable {
         /// Its name.
         name: &'static str,
         /// What is wrong with its value.
@@ -240,7 +240,7 @@ impl DaemonConfigSources {
 
     fn settings_from_environment(&self) -> Result<FileSettings, DaemonSettingsError> {
         let log = self.environment.log.as_deref().map(OsStr::to_string_lossy);
-        let variable_error = |error| DaemonSettingsError::Variable { name: "PEERMON_LOG", error };
+        let variable_error = |error| DaemonSettingsError::InvalidEnvVariable { name: "PEERMON_LOG", error };
         let log = log.map(|text| text.parse()).transpose().map_err(variable_error)?;
         Ok(FileSettings { log, ..FileSettings::default() })
     }

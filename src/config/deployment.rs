@@ -40,9 +40,9 @@ pub fn client_port(environment: &Environment) -> Option<Port> {
                 .ok()
         });
     running_daemon_port.or_else(|| {
-        let mut saved: serde_json::Value =
+        let mut saved_network: serde_json::Value =
             serde_json::from_slice(&fs::read(deployment_dir.join(NETWORK_FILE)).ok()?).ok()?;
-        serde_json::from_value(saved.get_mut("client_port")?.take()).ok()
+        serde_json::from_value(saved_network.get_mut("client_port")?.take()).ok()
     })
 }
 

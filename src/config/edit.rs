@@ -49,11 +49,11 @@ impl fmt::Display for SettingName {
 
 /// No setting has that name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("unknown setting '{input}'{note}")]
+#[error("unknown setting '{input}'{suggestion_suffix}")]
 pub struct NoSuchSetting {
     input: String,
     /// A suggestion, in parentheses.
-    note: String,
+    suggestion_suffix: String,
 }
 
 impl FromStr for SettingName {
@@ -69,12 +69,12 @@ impl FromStr for SettingName {
         // If the table is omitted, suggest a key of that name.
         let find_by_bare_key = || Self::all().find(|name| name.key == input).map(|name| name.to_string());
         let suggestion = closest_match(input, &names).map(str::to_owned).or_else(find_by_bare_key);
-        let note = match suggestion {
+        let suggestion_suffix = match suggestion {
             _ if input.starts_with("pool.") => " (a pool is set as pool.NAME.where)".to_owned(),
             Some(name) => format!(" (did you mean '{name}'?)"),
             None => String::new(),
         };
-        Err(NoSuchSetting { input: input.escape_debug().to_string(), note })
+        Err(NoSuchSetting { input: input.escape_debug().to_string(), suggestion_suffix })
     }
 }
 
@@ -114,14 +114,14 @@ fn find_table<'a>(document: &'a DocumentMut, tables: &[impl AsRef<str>]) -> Opti
 pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Result<String, FileWarning> {
     let mut document = parse(path, text)?;
     // In a file without settings, toml_edit would keep the comments below the new one.
-    let mut heading = String::new();
+    let mut leading_comments = String::new();
     if document.is_empty() && !text.trim().is_empty() {
-        heading = format!("{}\n\n", text.trim_end());
+        leading_comments = format!("{}\n\n", text.trim_end());
         document = DocumentMut::new();
     }
     let mut first_error = None;
     for value in candidate_values(values) {
-        let text = format!("{heading}{}", render_with_value(document.clone(), name, value));
+        let text = format!("{leading_comments}{}", render_with_value(document.clone(), name, value));
         match FileSettings::parse(path, &text) {
             Ok((settings, unknown_keys)) => {
                 // A doubtful value is tolerated in an existing file, but is never written to one.

@@ -40,8 +40,8 @@ const LOOKALIKE_CHARACTERS: [(&str, &str); 2] = [
 pub(super) fn toml_error(path: &Path, text: &str, span: Option<Range<usize>>, message: &str) -> FileWarning {
     let line = line_number(text, span.map_or(0, |span| span.start));
     let mut description: String = message.replace('\n', ", ").chars().take(MESSAGE_LENGTH_MAX).collect();
-    let mut code = text.lines().nth(line - 1).unwrap_or("").chars().take_while(|char| *char != '#');
-    description.extend(code.find_map(|char| {
+    let mut chars_before_comment = text.lines().nth(line - 1).unwrap_or("").chars().take_while(|char| *char != '#');
+    description.extend(chars_before_comment.find_map(|char| {
         let (_, name) = LOOKALIKE_CHARACTERS.iter().find(|(chars, _)| chars.contains(char))?;
         Some(format!(" (the line contains {name}, U+{:04X})", u32::from(char)))
     }));

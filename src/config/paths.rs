@@ -71,7 +71,7 @@ impl Environment {
     }
 
     /// The name of the variable that selects a daemon, if one is set.
-    pub(crate) fn daemon_variable(&self) -> Option<&'static str> {
+    pub(crate) fn daemon_env_var_name(&self) -> Option<&'static str> {
         let port = self.client_port.as_ref().map(|_| "PEERMON_CLIENT_PORT");
         self.socket.as_ref().map(|_| "PEERMON_SOCKET").or(port)
     }

@@ -11,7 +11,7 @@ use crate::model::parse::excerpt;
 
 /// An entry of `--share`. It holds a name, because ids can differ between hosts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Colleagues {
+pub enum UserOrGroup {
     /// `USER`
     User(String),
     /// `@GROUP`: all members of a Unix group.
@@ -21,11 +21,11 @@ pub enum Colleagues {
 /// The text is neither `USER` nor `@GROUP`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is neither a user name nor @GROUP")]
-pub struct InvalidColleagues(String);
+pub struct InvalidUserOrGroup(String);
 
-impl Colleagues {
+impl UserOrGroup {
     /// Whether `user` is among them. This queries the name service, which can block.
-    pub fn include(&self, user: &User) -> nix::Result<bool> {
+    pub fn includes(&self, user: &User) -> nix::Result<bool> {
         match self {
             Self::User(name) => Ok(User::from_name(name)?.is_some_and(|named| named.uid == user.uid)),
             Self::Group(name) => {
@@ -39,7 +39,7 @@ impl Colleagues {
 
     /// Whether this host knows the user or group.
     #[must_use]
-    pub fn exist(&self) -> bool {
+    pub fn exists(&self) -> bool {
         match self {
             Self::User(name) => User::from_name(name).is_ok_and(|user| user.is_some()),
             Self::Group(name) => Group::from_name(name).is_ok_and(|group| group.is_some()),
@@ -47,19 +47,19 @@ impl Colleagues {
     }
 }
 
-impl FromStr for Colleagues {
-    type Err = InvalidColleagues;
+impl FromStr for UserOrGroup {
+    type Err = InvalidUserOrGroup;
 
-    fn from_str(text: &str) -> Result<Self, InvalidColleagues> {
+    fn from_str(text: &str) -> Result<Self, InvalidUserOrGroup> {
         match text.strip_prefix('@') {
             Some(group) => parse_user(group).map(Self::Group),
             None => parse_user(text).map(Self::User),
         }
-        .map_err(|_| InvalidColleagues(excerpt(text)))
+        .map_err(|_| InvalidUserOrGroup(excerpt(text)))
     }
 }
 
-impl fmt::Display for Colleagues {
+impl fmt::Display for UserOrGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::User(name) => f.write_str(name),
@@ -73,13 +73,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_users_and_groups_are_accepted() {
-        assert_eq!("@lab".parse(), Ok(Colleagues::Group("lab".to_owned())));
+    fn share_list_accepts_only_user_and_group_names() {
+        assert_eq!("@lab".parse(), Ok(UserOrGroup::Group("lab".to_owned())));
         for text in ["bob", "bob@example.org", "@lab"] {
-            assert_eq!(text.parse::<Colleagues>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<UserOrGroup>().unwrap().to_string(), text);
         }
         for text in ["", "@", "@@lab", "-x", "a b", "a,b", "*"] {
-            assert!(text.parse::<Colleagues>().is_err(), "{text}");
+            assert!(text.parse::<UserOrGroup>().is_err(), "{text}");
         }
     }
 }

@@ -38,7 +38,7 @@ pub enum SshHostError {
     Host(String),
     /// An invalid host list.
     #[error(transparent)]
-    List(ValueError),
+    InvalidHostList(ValueError),
 }
 
 /// Why a host list file cannot be used.
@@ -57,7 +57,7 @@ pub enum SshHostsError {
     TooMany(PathBuf),
     /// A line is invalid.
     #[error("{}:{line}: {error}", .path.display())]
-    Line {
+    InvalidLine {
         /// The file.
         path: PathBuf,
         /// The line number, from 1.
@@ -136,9 +136,11 @@ pub fn read(path: &Path) -> Result<Vec<SshHost>, SshHostsError> {
         .map_err(|error| SshHostsError::Unreadable { path: path.into(), error })?;
     let mut hosts = Vec::new();
     for (line, content) in content_lines(&text) {
-        let invalid = |error| SshHostsError::Line { path: path.into(), line, error };
-        for entry in hostlist::expand_line(content).map_err(|error| invalid(SshHostError::List(error)))? {
-            hosts.push(entry.parse().map_err(invalid)?);
+        let to_line_error = |error| SshHostsError::InvalidLine { path: path.into(), line, error };
+        for entry in
+            hostlist::expand_line(content).map_err(|error| to_line_error(SshHostError::InvalidHostList(error)))?
+        {
+            hosts.push(entry.parse().map_err(to_line_error)?);
         }
         // Duplicates count here, so this is looser than `SSH_HOSTS_MAX`, which the caller checks.
         if hosts.len() > hostlist::HOSTS_MAX {

@@ -22,7 +22,7 @@ pub enum ValidIpsError {
     },
     /// No line is a valid prefix. Treating the file as empty would allow all addresses.
     #[error("{} contains no valid address prefix", .path.display())]
-    NoneValid {
+    NoValidPrefix {
         /// The file.
         path: PathBuf,
         /// What is wrong with its lines.
@@ -30,7 +30,7 @@ pub enum ValidIpsError {
     },
     /// There are too many prefixes. Using only some of them would lock out hosts.
     #[error("{} has more than {PREFIXES_MAX} prefixes", .0.display())]
-    TooMany(PathBuf),
+    TooManyPrefixes(PathBuf),
 }
 
 /// Reads the prefixes at `path`, with a warning for each invalid line. A missing file allows all addresses.
@@ -54,7 +54,7 @@ pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>),
             continue;
         }
         match NetworkList::parse_line(content) {
-            Ok(_) if prefixes.len() == PREFIXES_MAX => return Err(ValidIpsError::TooMany(path.into())),
+            Ok(_) if prefixes.len() == PREFIXES_MAX => return Err(ValidIpsError::TooManyPrefixes(path.into())),
             Ok(prefix) => prefixes.push(prefix),
             Err(_) if warnings.len() == WARNINGS_MAX => {}
             Err(error) => {
@@ -63,7 +63,7 @@ pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>),
         }
     }
     if prefixes.is_empty() && !has_interfaces_keyword && !warnings.is_empty() {
-        return Err(ValidIpsError::NoneValid { path: path.into(), warnings });
+        return Err(ValidIpsError::NoValidPrefix { path: path.into(), warnings });
     }
     let list = NetworkList::new(prefixes);
     Ok((if has_interfaces_keyword { list.with_interfaces([]) } else { list }, warnings))
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn file_without_valid_prefix_is_rejected_unless_empty() {
-        assert!(matches!(parse(Path::new("v"), "lab\n"), Err(ValidIpsError::NoneValid { .. })));
+        assert!(matches!(parse(Path::new("v"), "lab\n"), Err(ValidIpsError::NoValidPrefix { .. })));
         assert!(parse(Path::new("v"), "# nothing yet\n\n").unwrap().0.is_empty());
         assert!(read(Path::new("/nonexistent/v"), AllowedFileTypes::Any).unwrap().0.is_empty());
         let (list, warnings) = parse(Path::new("v"), "interfaces # ours\n").unwrap();

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crossbeam::channel::Sender;
 
-use super::net::job_list::ListingCall;
+use super::net::job_list::JobListingRequest;
 use super::store::drain::DrainRecord;
 use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
@@ -25,9 +25,9 @@ pub(super) enum CoreCommand {
     /// A client's reservation request.
     Reservation(ReservationCall),
     /// A client asks for the job list.
-    ListJobs(ListingCall),
+    ListJobs(JobListingRequest),
     /// The host was drained or undrained.
-    Drained(Option<DrainRecord>),
+    DrainChanged(Option<DrainRecord>),
     /// Local clients placed this many jobs on these hosts.
     Placed(Vec<(NodeId, u8)>),
     /// History backfill messages to send.

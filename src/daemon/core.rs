@@ -16,10 +16,10 @@ use super::clients::snapshot::{NetworkDiagnostics, Snapshot, SnapshotRequest};
 use super::command::{CoreCommand, ReloadedConfig};
 use super::file_limit::SPARE_FDS_THRESHOLD;
 use super::files::ConfigFilesInUse;
-use super::gpu_locks::GpuMarks;
+use super::gpu_locks::GpuLocks;
 use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
-use super::net::job_list::{HostUsers, JobListService};
+use super::net::job_list::{HostUserSources, JobListService};
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
 use super::notify;
@@ -81,7 +81,7 @@ pub(super) struct CoreThread {
     pub address_tracker: AddressTracker,
     pub sensors: Sensors,
     pub reservations: ReservationService,
-    pub gpu_marks: GpuMarks,
+    pub gpu_locks: GpuLocks,
     /// Facts from helper processes.
     pub external_facts: ExternalFacts,
     /// The manual drain, if any.
@@ -117,7 +117,7 @@ impl CoreThread {
             if has_errors {
                 self.transport.receive_socket_errors(&mut buffer);
             }
-            self.update_gpu_marks();
+            self.update_gpu_locks();
             // An error that is not in the error queue is cleared only by a read.
             self.transport.receive_datagrams_and_run_timers(&mut buffer, |index| has_errors || ready.has_input(index));
             while is_woken && let Ok(command) = self.commands.try_recv() {
@@ -129,7 +129,7 @@ impl CoreThread {
                         let (transport, mut users) = self.transport_and_users();
                         job_lists.start(&transport.membership, call, &mut users);
                     }
-                    CoreCommand::Drained(drain_record) => {
+                    CoreCommand::DrainChanged(drain_record) => {
                         self.drain_record = drain_record;
                         self.transport.handle_input(NodeInput::LocalStateChanged);
                     }
@@ -154,14 +154,14 @@ impl CoreThread {
                             self.transport
                                 .handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
                         }
-                        self.transport.is_scan_due = true;
+                        self.transport.is_address_scan_due = true;
                     }
                     CoreCommand::Stop => return self.transport.handle_input(NodeInput::Leave),
                 }
             }
             self.run_housekeeping(&mut housekeeping);
             self.reservations.run(&mut self.transport);
-            self.update_gpu_marks();
+            self.update_gpu_locks();
             let (transport, mut users) = self.transport_and_users();
             job_lists.run(transport, &mut users);
             self.poll_sensors();
@@ -171,9 +171,9 @@ impl CoreThread {
         }
     }
 
-    fn transport_and_users(&mut self) -> (&mut Transport, HostUsers<'_>) {
-        let (sharing, marks, sensor) = (self.settings.user_sharing, &mut self.gpu_marks, &mut self.external_facts);
-        (&mut self.transport, HostUsers { sharing, marks, sensor })
+    fn transport_and_users(&mut self) -> (&mut Transport, HostUserSources<'_>) {
+        let (sharing, gpu_locks, sensor) = (self.settings.user_sharing, &mut self.gpu_locks, &mut self.external_facts);
+        (&mut self.transport, HostUserSources { sharing, gpu_locks, sensor })
     }
 
     /// The time until the next timer that needs a wake-up of its own.
@@ -183,23 +183,24 @@ impl CoreThread {
         let deadlines = [
             Some(housekeeping.next_address_scan_time),
             self.reservations.deadline(&self.transport),
-            self.gpu_marks.deadline(&self.transport),
+            self.gpu_locks.deadline(&self.transport),
             job_lists.deadline(),
             self.history.as_ref().map(HistorySampleSender::deadline),
             is_reload_requested.then_some(housekeeping.next_reload_time),
             // An overdue notification is waiting for the client thread.
             Some(housekeeping.next_watchdog_time).filter(|due| *due > now),
         ];
-        let no_address_reason = deadlines.into_iter().flatten().map(|deadline| deadline.since(now));
-        let max_wait = no_address_reason.chain(self.sensors.next_timeout(now)).fold(POLL_TIMEOUT_MAX, Duration::min);
+        let times_until_deadlines = deadlines.into_iter().flatten().map(|deadline| deadline.since(now));
+        let max_wait =
+            times_until_deadlines.chain(self.sensors.next_timeout(now)).fold(POLL_TIMEOUT_MAX, Duration::min);
         // Round up, or the poll returns just before the deadline.
         let millis = self.transport.next_timeout(now, max_wait).as_micros().div_ceil(1_000);
         PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))
     }
 
-    fn update_gpu_marks(&mut self) {
+    fn update_gpu_locks(&mut self) {
         let sharing = self.settings.user_sharing;
-        self.gpu_marks.update(&mut self.transport, sharing.share_count && sharing.share_names);
+        self.gpu_locks.update(&mut self.transport, sharing.share_count && sharing.share_names);
     }
 
     /// Starts a sample if one is due, and publishes a finished one.
@@ -226,8 +227,8 @@ impl CoreThread {
         let now = clock::now();
         self.external_facts.replace_facts_from_source(now, source, facts);
         if source == FactSource::Sensor {
-            self.gpu_marks.set_ids(GpuId::from_reading(facts));
-            self.update_gpu_marks();
+            self.gpu_locks.set_ids(GpuId::from_sensor_facts(facts));
+            self.update_gpu_locks();
             let mut gpu_sample = HostFacts::default();
             self.external_facts.add_to_facts(now, &mut gpu_sample);
             self.transport.membership.handle_gpu_sample(now, &gpu_sample);
@@ -235,7 +236,7 @@ impl CoreThread {
     }
 
     fn send_snapshot(&mut self, request: SnapshotRequest) {
-        if request == SnapshotRequest::Probe {
+        if request == SnapshotRequest::ConnectivityProbe {
             self.transport.handle_input(NodeInput::StartConnectivityTest);
         }
         let snapshot = self.snapshot(request);
@@ -272,7 +273,7 @@ impl CoreThread {
             traffic: self.transport.traffic,
             kernel_dropped_datagrams: self.transport.sockets.kernel_drops(),
             config_files: Arc::clone(&self.files),
-            network_diagnostics: (request == SnapshotRequest::Probe).then(network_diagnostics),
+            network_diagnostics: (request == SnapshotRequest::ConnectivityProbe).then(network_diagnostics),
         }
     }
 
@@ -295,7 +296,7 @@ impl CoreThread {
             info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
             self.transport.handle_input(NodeInput::ClockJumped { unix_seconds: clock::wall_seconds() });
         }
-        if std::mem::take(&mut self.transport.is_scan_due) || housekeeping.earliest_address_scan_time <= now {
+        if std::mem::take(&mut self.transport.is_address_scan_due) || housekeeping.earliest_address_scan_time <= now {
             self.update_host_name();
             self.update_advertised_address(now, housekeeping);
             let interval = self.address_tracker.scan_interval(now, housekeeping.address_scan_interval);
@@ -314,8 +315,8 @@ impl CoreThread {
             housekeeping.next_rejection_log_time = now.after(REJECTION_LOG_INTERVAL);
             let rejects = self.transport.membership.session().reject_counts();
             housekeeping.summary.log_new_rejections(rejects);
-            let suppressed = self.transport.log_rate_limiter.reset();
-            log::log_suppressed_line_count(suppressed);
+            let suppressed_line_count = self.transport.log_rate_limiter.reset();
+            log::log_suppressed_line_count(suppressed_line_count);
         }
         if let Some(interval) = housekeeping.watchdog_interval
             && housekeeping.next_watchdog_time <= now
@@ -341,7 +342,7 @@ impl CoreThread {
     /// Starts advertising an address once a usable one exists, and follows address changes.
     fn update_advertised_address(&mut self, now: Timestamp, housekeeping: &mut HousekeepingSchedule) {
         let had_no_address = self.address_tracker.no_address_reason().is_some();
-        let (was_lost, previous_address) =
+        let (was_address_lost, previous_address) =
             (self.address_tracker.is_address_lost(), self.address_tracker.identity().endpoint.address);
         let new_identity = self.address_tracker.rescan_addresses(
             now,
@@ -374,7 +375,7 @@ impl CoreThread {
                 self.resolve_seeds();
             }
         }
-        if self.address_tracker.is_address_lost() && !was_lost {
+        if self.address_tracker.is_address_lost() && !was_address_lost {
             // The seed names may resolve to new addresses.
             self.transport.record_address_change();
             self.resolve_seeds();
@@ -384,11 +385,11 @@ impl CoreThread {
         if had_no_address && no_address_reason.is_none() {
             self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
-        let is_alone = no_address_reason.is_none() && self.transport.has_no_peer_contact();
-        if is_alone && !housekeeping.had_no_peers {
+        let has_no_peers = no_address_reason.is_none() && self.transport.has_no_peer_contact();
+        if has_no_peers && !housekeeping.had_no_peers {
             self.resolve_seeds();
         }
-        housekeeping.had_no_peers = is_alone;
+        housekeeping.had_no_peers = has_no_peers;
     }
 
     /// Applies configured overrides to a sample and adds external facts, drains and placements.
@@ -406,7 +407,7 @@ impl CoreThread {
             sample.load.memory_available_mib = sample.load.memory_available_mib.map(|available| available.min(*total));
         }
         self.external_facts.add_to_facts(clock::now(), &mut sample);
-        facts::Gpus::apply_privacy(&mut sample, user_settings.share_count, user_settings.share_names);
+        facts::Gpus::redact_user_data(&mut sample, user_settings.share_count, user_settings.share_names);
         self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
         let (now, member) = (clock::now(), &self.transport.membership);
         self.health.drain_if_check_failing(now, self.settings.interval.get(), &mut sample, || {

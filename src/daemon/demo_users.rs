@@ -17,7 +17,7 @@ static NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| env::var(DEMO_USERS_VAR).iter().flat_map(|names| names.split(',')).map(str::to_owned).collect());
 
 /// The simulated user of a job that the daemon's parent holds or queues. The job's id selects the user.
-pub(super) fn uid_for(call: &ReservationCall) -> Option<u32> {
+pub(super) fn simulated_uid(call: &ReservationCall) -> Option<u32> {
     if NAMES.is_empty() || call.client.process != u64::from(parent_id()) {
         return None;
     }

@@ -33,7 +33,7 @@ pub enum FilesError {
     ValidIps(#[from] ValidIpsError),
     /// The key file is unreadable or insecure.
     #[error(transparent)]
-    Secret(#[from] SecretError),
+    KeyFileAccess(#[from] SecretError),
     /// The configured key file does not exist.
     #[error("there is no key file {}", .0.display())]
     NoKeyFile(PathBuf),
@@ -110,7 +110,7 @@ pub(super) fn read_seeds(settings: &DaemonSettings) -> Result<Vec<HostAddress>, 
 /// Reads the allowed addresses and logs any warnings.
 pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, FilesError> {
     let result = load_valid_ips(&settings.valid_ips, AllowedFileTypes::Any);
-    if let Err(FilesError::ValidIps(ValidIpsError::NoneValid { warnings, .. })) = &result {
+    if let Err(FilesError::ValidIps(ValidIpsError::NoValidPrefix { warnings, .. })) = &result {
         log_warnings(warnings);
     }
     let (list, warnings) = result?;

@@ -1,7 +1,7 @@
-//! Keeps the ledger consistent with the other networks on this machine: marks the GPUs that it has granted, and reserves
-//! those that another network has marked.
+//! Keeps the ledger consistent with the other networks on this machine: locks the GPUs that it has granted, and reserves
+//! those that another network has locked.
 //!
-//! If two daemons grant a GPU at the same moment, the one that cannot mark it withdraws its grant. The job's own mark,
+//! If two daemons grant a GPU at the same moment, the one that cannot lock it withdraws its grant. The job's own lock,
 //! which its holder takes, decides any remaining conflict. Networks that wait for the same GPU take turns, because a
 //! network with a long queue would otherwise always be first to grant it again.
 
@@ -12,13 +12,13 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::net::transport::Transport;
-use super::reservations::user_names::UserNames;
+use super::reservations::user_names::UserNameCache;
 use crate::cluster::gossip::NodeInput;
 use crate::facts::GpuReservation;
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::os::clock;
-use crate::os::gpu_lock::{GpuMark, MarkKind, MarkState};
+use crate::os::gpu_lock::{GpuLock, GpuLockKind, GpuLockState};
 
 /// Least time between probes while no request waits. These probes cause no wake-up of their own.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -33,38 +33,38 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Without a limit, two networks could deadlock, each with a part of the GPUs that it needs.
 const TURN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Least time between two reports that marks cause. Each report goes to all hosts.
+/// Least time between two reports that locks cause. Each report goes to all hosts.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Another network's mark on a GPU.
+/// Another network's lock on a GPU.
 #[derive(Clone, Copy, Debug)]
 struct ForeignUse {
-    kind: MarkKind,
+    kind: GpuLockKind,
     /// The user of a job.
     uid: Option<u32>,
     since: Timestamp,
 }
 
-/// The core thread's view of the marks.
+/// The core thread's view of the locks.
 #[derive(Debug, Default)]
-pub(super) struct GpuMarks {
+pub(super) struct GpuLocks {
     ids: Vec<GpuId>,
-    grant_marks: BTreeMap<GpuId, GpuMark>,
+    granted_gpu_locks: BTreeMap<GpuId, GpuLock>,
     /// With the end of each turn.
-    next_marks: BTreeMap<GpuId, (GpuMark, Timestamp)>,
+    next_turn_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
     /// By slot.
-    foreign: BTreeMap<u8, ForeignUse>,
+    foreign_locks: BTreeMap<u8, ForeignUse>,
     /// The ledger's granted and held GPUs at the last probe.
     ledger_state: (u32, u32),
     probed_at: Timestamp,
-    names: UserNames,
+    names: UserNameCache,
     published: Vec<GpuReservation>,
     is_report_due: bool,
     next_report: Timestamp,
     has_logged_failure: bool,
 }
 
-impl GpuMarks {
+impl GpuLocks {
     /// Replaces the ids with those of a new sensor reading.
     pub fn set_ids(&mut self, ids: Vec<GpuId>) {
         if self.ids != ids {
@@ -74,7 +74,11 @@ impl GpuMarks {
 
     /// Call this before the ledger answers claims, and again after it may have changed.
     pub fn update(&mut self, transport: &mut Transport, shares_user_names: bool) {
-        if self.ids.is_empty() && self.grant_marks.is_empty() && self.next_marks.is_empty() && self.foreign.is_empty() {
+        if self.ids.is_empty()
+            && self.granted_gpu_locks.is_empty()
+            && self.next_turn_locks.is_empty()
+            && self.foreign_locks.is_empty()
+        {
             return;
         }
         let (now, ledger) = (clock::now(), &transport.membership.reservations().ledger);
@@ -84,17 +88,17 @@ impl GpuMarks {
             return;
         }
         (self.ledger_state, self.probed_at) = (state, now);
-        if let Err(error) = self.mark_and_probe(now, ledger.wanted_gpus())
+        if let Err(error) = self.lock_and_probe(now, ledger.wanted_gpus())
             && !std::mem::replace(&mut self.has_logged_failure, true)
         {
-            warn!("cannot mark GPUs, so other networks on this machine may reserve the same ones: {error}");
+            warn!("cannot lock GPUs, so other networks on this machine may reserve the same ones: {error}");
         }
         let reservation = |(slot, ForeignUse { uid, since, .. }): (&u8, &ForeignUse)| GpuReservation {
             gpus: 1 << slot,
             user: uid.and_then(|uid| self.names.get(uid)).filter(|_| shares_user_names),
             since: *since,
         };
-        let reservations: Vec<GpuReservation> = self.foreign.iter().map(reservation).collect();
+        let reservations: Vec<GpuReservation> = self.foreign_locks.iter().map(reservation).collect();
         if reservations != self.published {
             transport.membership.set_foreign_reservations(now, reservations.clone());
             transport.run_membership_actions();
@@ -109,61 +113,62 @@ impl GpuMarks {
     /// The user and the slot mask of each GPU that a job of another network holds.
     pub fn foreign_users(&mut self) -> impl Iterator<Item = (String, u32)> {
         let names = &mut self.names;
-        self.foreign.iter().filter_map(|(slot, mark)| Some((names.get(mark.uid?)?, 1 << slot)))
+        self.foreign_locks.iter().filter_map(|(slot, lock)| Some((names.get(lock.uid?)?, 1 << slot)))
     }
 
-    /// When [`GpuMarks::update`] is next due.
+    /// When [`GpuLocks::update`] is next due.
     pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
         let ledger = &transport.membership.reservations().ledger;
-        let is_awaited = !self.next_marks.is_empty() || !self.foreign.is_empty() && ledger.wanted_gpus() != 0;
-        is_awaited.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
+        let has_waiting_requests =
+            !self.next_turn_locks.is_empty() || !self.foreign_locks.is_empty() && ledger.wanted_gpus() != 0;
+        has_waiting_requests.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
     }
 
     /// After an error, the GPUs of other networks stay as they were last seen.
-    fn mark_and_probe(&mut self, now: Timestamp, wanted: u32) -> io::Result<()> {
+    fn lock_and_probe(&mut self, now: Timestamp, wanted: u32) -> io::Result<()> {
         let (granted, _) = self.ledger_state;
-        self.grant_marks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
-        self.next_marks.retain(|id, (_, expires_at)| wanted & !granted & id.mask() != 0 && now < *expires_at);
+        self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
+        self.next_turn_locks.retain(|id, (_, expires_at)| wanted & !granted & id.mask() != 0 && now < *expires_at);
         let mut foreign = BTreeMap::new();
         for id in self.ids.clone() {
-            // Taking only some marks of a GPU could make both daemons withdraw.
+            // Taking only some locks of a GPU could make both daemons withdraw.
             if foreign.contains_key(&id.slot) {
                 continue;
             }
-            let Some((kind, uid)) = self.mark_or_find_rival(id)? else { continue };
-            if kind != MarkKind::Next && wanted & id.mask() != 0 {
-                let mark = match self.next_marks.remove(&id) {
-                    Some((mark, _)) => Some(mark),
-                    None => GpuMark::take(id, MarkKind::Next)?,
+            let Some((kind, uid)) = self.lock_or_find_conflict(id)? else { continue };
+            if kind != GpuLockKind::Next && wanted & id.mask() != 0 {
+                let lock = match self.next_turn_locks.remove(&id) {
+                    Some((lock, _)) => Some(lock),
+                    None => GpuLock::take(id, GpuLockKind::Next)?,
                 };
-                self.next_marks.extend(mark.map(|mark| (id, (mark, now.after(TURN_TIMEOUT)))));
+                self.next_turn_locks.extend(lock.map(|lock| (id, (lock, now.after(TURN_TIMEOUT)))));
             }
-            // A mark that has too many probes waiting does not name its user.
+            // A lock that has too many probes waiting does not name its user.
             let previous =
-                self.foreign.get(&id.slot).filter(|last| last.kind == kind && (uid.is_none() || uid == last.uid));
+                self.foreign_locks.get(&id.slot).filter(|last| last.kind == kind && (uid.is_none() || uid == last.uid));
             foreign.insert(id.slot, previous.copied().unwrap_or(ForeignUse { kind, uid, since: now }));
         }
-        self.foreign = foreign;
+        self.foreign_locks = foreign;
         Ok(())
     }
 
-    /// Marks the GPU if it is granted here. Returns the mark that keeps this network from it, and the user of a job.
-    fn mark_or_find_rival(&mut self, id: GpuId) -> io::Result<Option<(MarkKind, Option<u32>)>> {
+    /// Locks the GPU if it is granted here. Returns the lock that keeps this network from it, and the user of a job.
+    fn lock_or_find_conflict(&mut self, id: GpuId) -> io::Result<Option<(GpuLockKind, Option<u32>)>> {
         let (granted, held) = self.ledger_state;
         let (is_granted, is_held) = (granted & id.mask() != 0, held & id.mask() != 0);
-        if !is_held && let MarkState::Taken(uid) = GpuMark::probe(id, MarkKind::Job)? {
-            return Ok(Some((MarkKind::Job, uid)));
+        if !is_held && let GpuLockState::Taken(uid) = GpuLock::probe(id, GpuLockKind::Job)? {
+            return Ok(Some((GpuLockKind::Job, uid)));
         }
-        let is_taken = |kind| GpuMark::probe(id, kind).map(|state| state != MarkState::Free);
+        let is_taken = |kind| GpuLock::probe(id, kind).map(|state| state != GpuLockState::Free);
         let rival = if is_granted {
-            if !self.grant_marks.contains_key(&id) {
-                self.grant_marks.extend(GpuMark::take(id, MarkKind::Grant)?.map(|mark| (id, mark)));
+            if !self.granted_gpu_locks.contains_key(&id) {
+                self.granted_gpu_locks.extend(GpuLock::take(id, GpuLockKind::Grant)?.map(|lock| (id, lock)));
             }
-            (!is_held && !self.grant_marks.contains_key(&id)).then_some(MarkKind::Grant)
-        } else if is_taken(MarkKind::Grant)? {
-            Some(MarkKind::Grant)
+            (!is_held && !self.granted_gpu_locks.contains_key(&id)).then_some(GpuLockKind::Grant)
+        } else if is_taken(GpuLockKind::Grant)? {
+            Some(GpuLockKind::Grant)
         } else {
-            (!self.next_marks.contains_key(&id) && is_taken(MarkKind::Next)?).then_some(MarkKind::Next)
+            (!self.next_turn_locks.contains_key(&id) && is_taken(GpuLockKind::Next)?).then_some(GpuLockKind::Next)
         };
         Ok(rival.map(|kind| (kind, None)))
     }

@@ -22,7 +22,7 @@ pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
         DaemonSettingsError::File(SettingsFileError::Invalid(_)) | DaemonSettingsError::UnknownKeys(_) => {
             "fix that line; man peermon-daemon lists the keys".to_owned()
         }
-        DaemonSettingsError::Variable { name, .. } => format!("unset {name}, or give it another value"),
+        DaemonSettingsError::InvalidEnvVariable { name, .. } => format!("unset {name}, or give it another value"),
         DaemonSettingsError::TooManyLabels(_) => "remove some labels".to_owned(),
     }
 }
@@ -34,7 +34,7 @@ pub(crate) fn files_hint(error: &FilesError) -> String {
             "create the file with one name or IP:PORT per line, or choose another with -f FILE".to_owned()
         }
         FilesError::ValidIps(_) => "write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line".to_owned(),
-        FilesError::Secret(secret) => {
+        FilesError::KeyFileAccess(secret) => {
             secret.hint().unwrap_or_else(|| "choose another file with --key-file FILE".to_owned())
         }
         FilesError::NoKeyFile(path) | FilesError::KeyRequired(path) => {

@@ -39,7 +39,7 @@ use signal_hook::iterator::Signals;
 use tracing::{error, info, warn};
 
 use crate::config::paths::{DaemonScope, RuntimeDirs};
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
@@ -68,7 +68,7 @@ pub struct StartOptions {
     /// Where metrics are read, usually `/proc`.
     pub proc_root: PathBuf,
     /// The other accounts that a private daemon serves.
-    pub colleagues: Vec<Colleagues>,
+    pub colleagues: Vec<UserOrGroup>,
     /// Whether the daemon runs in the background, with a pid file and log next to its socket.
     pub detached: bool,
     /// Whether its stderr is systemd's journal, which adds the time to each line and takes a priority.
@@ -101,7 +101,7 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])
         .map_err(|error| StartError::System { action: "wait for signals", error })?;
     install_abort_on_panic_hook(log.clone());
-    let (network, keyed) = (options.settings.network.clone(), resources.keyring.has_secret_key());
+    let (network, has_cluster_key) = (options.settings.network.clone(), resources.keyring.has_secret_key());
     let (interval, key) = (options.settings.interval.get(), options.settings.key.path().to_owned());
     let name = resources.name.clone();
     let address_status = match resources.address_tracker.no_address_reason() {
@@ -115,9 +115,9 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
         "started: {name} {address_status}, network {}, interval {} s, {}",
         network.as_str(),
         interval.as_secs_f64(),
-        if keyed { "encrypted" } else { "open" },
+        if has_cluster_key { "encrypted" } else { "open" },
     );
-    if !keyed {
+    if !has_cluster_key {
         warn_if_no_cluster_key(&key);
     }
     notify::notify_ready();
@@ -133,8 +133,8 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
 
 /// Validates the configuration as the daemon's user and logs any warnings, without starting a daemon.
 pub fn check_config(settings: &DaemonSettings) -> Result<(), StartError> {
-    let log =
-        Log::start(settings.log, LogStyle::Bare, &StallTracker::default()).map_err(system_error("start a thread"))?;
+    let log = Log::start(settings.log, LogStyle::NoPrefix, &StallTracker::default())
+        .map_err(system_error("start a thread"))?;
     let result = startup::check_config(settings);
     log.flush();
     result
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn panic_in_any_thread_aborts_process() {
         if env::var_os(PANIC_ENV_VAR).is_some() {
-            let log = Log::start(LogLevel::Error, LogStyle::Bare, &StallTracker::default()).unwrap();
+            let log = Log::start(LogLevel::Error, LogStyle::NoPrefix, &StallTracker::default()).unwrap();
             install_abort_on_panic_hook(log);
             // Without the hook this process would succeed, because the thread's result is ignored.
             let _ = thread::spawn(|| panic!("a thread of a daemon")).join();

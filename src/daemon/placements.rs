@@ -10,16 +10,16 @@ use crate::model::{NodeId, Timestamp};
 const PLACEMENT_ADVERTISE_DURATION: Duration = Duration::from_secs(60);
 
 /// Token bucket for the extra reports that placements trigger. Each report goes to all peers.
-const EXTRA_REPORT_BURST_MAX: u32 = 8;
+const IMMEDIATE_REPORT_BURST_MAX: u32 = 8;
 const TOKEN_REFILL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The most recent placements.
 #[derive(Debug, Default)]
 pub(super) struct RecentPlacements {
     entries: VecDeque<(Timestamp, NodeId, u8)>,
-    /// Tokens in use; `last_refill` is the time of the last refill.
+    /// Tokens in use; `last_refill_time` is the time of the last refill.
     tokens_used: u32,
-    last_refill: Timestamp,
+    last_refill_time: Timestamp,
 }
 
 impl RecentPlacements {
@@ -38,12 +38,12 @@ impl RecentPlacements {
             self.entries.pop_front();
         }
         let refilled_tokens =
-            u32::try_from(now.since(self.last_refill).as_micros() / TOKEN_REFILL_INTERVAL.as_micros())
+            u32::try_from(now.since(self.last_refill_time).as_micros() / TOKEN_REFILL_INTERVAL.as_micros())
                 .unwrap_or(u32::MAX);
         if refilled_tokens > 0 {
-            (self.tokens_used, self.last_refill) = (self.tokens_used.saturating_sub(refilled_tokens), now);
+            (self.tokens_used, self.last_refill_time) = (self.tokens_used.saturating_sub(refilled_tokens), now);
         }
-        let has_token = self.tokens_used < EXTRA_REPORT_BURST_MAX;
+        let has_token = self.tokens_used < IMMEDIATE_REPORT_BURST_MAX;
         self.tokens_used += u32::from(has_token);
         has_token
     }

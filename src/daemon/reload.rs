@@ -36,19 +36,19 @@ impl ReloadState {
         &mut self,
         now: Timestamp,
         source: &DaemonConfigSources,
-        running: &DaemonSettings,
+        running_settings: &DaemonSettings,
         stalls: &StallTracker,
         result_sender: &WakingSender<CoreCommand>,
     ) -> bool {
         if *self != Self::Idle {
             return false;
         }
-        let (source, running, stalls, result_sender) =
-            (source.clone(), running.clone(), stalls.clone(), result_sender.clone());
+        let (source, running_settings, stalls, result_sender) =
+            (source.clone(), running_settings.clone(), stalls.clone(), result_sender.clone());
         let task = move || {
             // Fails only during shutdown.
-            let _ =
-                result_sender.send(CoreCommand::ReloadFinished(read_config(&source, &running, &stalls).map(Box::new)));
+            let _ = result_sender
+                .send(CoreCommand::ReloadFinished(read_config(&source, &running_settings, &stalls).map(Box::new)));
         };
         let is_started = thread::Builder::new().name("files".to_owned()).spawn(task).is_ok();
         if is_started {
@@ -70,58 +70,58 @@ impl ReloadState {
 }
 
 /// Returns `new` with the running values of the settings that need a restart, and logs those that differ.
-fn keep_restart_only_settings(running: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
-    fn keep_running_value<T: Clone + PartialEq>(key: &str, running: &T, new: &mut T) {
-        if running != new {
+fn keep_restart_only_settings(running_settings: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
+    fn keep_running_value<T: Clone + PartialEq>(key: &str, running_settings: &T, new: &mut T) {
+        if running_settings != new {
             warn!("restart the daemon to apply the new value of {key}");
-            new.clone_from(running);
+            new.clone_from(running_settings);
         }
     }
-    keep_running_value("log", &running.log, &mut new.log);
-    keep_running_value("[gossip] port", &running.port, &mut new.port);
-    keep_running_value("[gossip] interval", &running.interval, &mut new.interval);
-    keep_running_value("[gossip] network", &running.network, &mut new.network);
-    keep_running_value("[gossip] max_datagram", &running.max_datagram, &mut new.max_datagram);
-    keep_running_value("[gossip] authentic", &running.signs_records, &mut new.signs_records);
-    keep_running_value("[gossip] discovery", &running.discovery, &mut new.discovery);
-    keep_running_value("[host] collector", &running.is_monitor_only, &mut new.is_monitor_only);
-    keep_running_value("[host] advertise", &running.advertise, &mut new.advertise);
-    keep_running_value("[host] interface", &running.interface, &mut new.interface);
-    keep_running_value("[client] port", &running.client_port, &mut new.client_port);
-    keep_running_value("[client] tcp", &running.tcp, &mut new.tcp);
-    keep_running_value("[client] legacy_port", &running.legacy_port, &mut new.legacy_port);
-    keep_running_value("[sense] paths", &running.monitored_dirs, &mut new.monitored_dirs);
-    keep_running_value("[history] hours", &running.history_hours, &mut new.history_hours);
-    keep_running_value("[history] people", &running.history_records_users, &mut new.history_records_users);
+    keep_running_value("log", &running_settings.log, &mut new.log);
+    keep_running_value("[gossip] port", &running_settings.port, &mut new.port);
+    keep_running_value("[gossip] interval", &running_settings.interval, &mut new.interval);
+    keep_running_value("[gossip] network", &running_settings.network, &mut new.network);
+    keep_running_value("[gossip] max_datagram", &running_settings.max_datagram, &mut new.max_datagram);
+    keep_running_value("[gossip] authentic", &running_settings.signs_records, &mut new.signs_records);
+    keep_running_value("[gossip] discovery", &running_settings.discovery, &mut new.discovery);
+    keep_running_value("[host] collector", &running_settings.is_monitor_only, &mut new.is_monitor_only);
+    keep_running_value("[host] advertise", &running_settings.advertise, &mut new.advertise);
+    keep_running_value("[host] interface", &running_settings.interface, &mut new.interface);
+    keep_running_value("[client] port", &running_settings.client_port, &mut new.client_port);
+    keep_running_value("[client] tcp", &running_settings.tcp, &mut new.tcp);
+    keep_running_value("[client] legacy_port", &running_settings.legacy_port, &mut new.legacy_port);
+    keep_running_value("[sense] paths", &running_settings.monitored_dirs, &mut new.monitored_dirs);
+    keep_running_value("[history] hours", &running_settings.history_hours, &mut new.history_hours);
+    keep_running_value("[history] people", &running_settings.history_records_users, &mut new.history_records_users);
     new
 }
 
 fn read_config(
     source: &DaemonConfigSources,
-    running: &DaemonSettings,
+    running_settings: &DaemonSettings,
     stalls: &StallTracker,
 ) -> Result<ReloadedConfig, String> {
-    let track_read = |path: &Path| {
+    let track_file_read = |path: &Path| {
         let guard = stalls.track_call(&Arc::from(format!("reading {}", path.display())));
-        fuse::wait_for_read_by_child(path);
+        fuse::read_in_child_process(path);
         guard
     };
     let settings_path =
         DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let settings = {
-        let _guard = track_read(&settings_path);
-        keep_restart_only_settings(running, source.read().map_err(|error| error.to_string())?)
+        let _guard = track_file_read(&settings_path);
+        keep_restart_only_settings(running_settings, source.read().map_err(|error| error.to_string())?)
     };
     let seeds = {
-        let _guard = track_read(settings.seeds.path());
+        let _guard = track_file_read(settings.seeds.path());
         read_seeds(&settings).map_err(|error| error.to_string())?
     };
     let allowed_networks = {
-        let _guard = track_read(settings.valid_ips.path());
+        let _guard = track_file_read(settings.valid_ips.path());
         read_valid_ips(&settings).map_err(|error| error.to_string())?
     };
     let keyring = {
-        let _guard = track_read(settings.key.path());
+        let _guard = track_file_read(settings.key.path());
         read_keyring(&settings).map_err(|error| error.to_string())?
     };
     Ok(ReloadedConfig { settings, seeds, allowed_networks, keyring })

@@ -27,9 +27,9 @@ use crate::scheduler::placement::pending::{ClientProcess, UserId};
 use crate::scheduler::reservation::endpoint::ReservationEndpoint;
 use crate::scheduler::reservation::forwarder::OutgoingClaim;
 use crate::scheduler::reservation::ledger::{HostLimits, HostSample, ReservationOwner};
-use crate::scheduler::reservation::local_queue::{QueueClient, QueueFull, QueueTime};
+use crate::scheduler::reservation::local_queue::{ClockReadings, QueueClient, QueueFull};
 use crate::wire::client::Reply;
-use user_names::UserNames;
+use user_names::UserNameCache;
 
 /// A core thread that takes longer to answer is stalled.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,14 +50,14 @@ pub(super) fn create_service_and_handle(
     let ((sender, events), waker) = (channel::unbounded(), Arc::new(Waker::new()?));
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
-        names: UserNames::default(),
+        names: UserNameCache::default(),
         last_reported_state: Default::default(),
         next_idle_tick: clock::now(),
         next_queue_tick: clock::now(),
-        next_report: clock::now(),
+        next_report_time: clock::now(),
         is_report_due: false,
     };
-    Ok((service, ReservationServiceHandle { core_commands, events, waker, timed_out_call_reply: None }))
+    Ok((service, ReservationServiceHandle { core_commands, events, waker, overdue_reply_receiver: None }))
 }
 
 /// The client thread's end.
@@ -68,18 +68,18 @@ pub(crate) struct ReservationServiceHandle {
     /// Readable when there are events, or the daemon is stopping.
     pub(super) waker: Arc<Waker>,
     /// A call that timed out. Until it is answered, further calls fail at once.
-    timed_out_call_reply: Option<Receiver<Reply>>,
+    overdue_reply_receiver: Option<Receiver<Reply>>,
 }
 
 impl ReservationServiceHandle {
     pub(super) fn call(&mut self, client: ClientProcess, operation: ReservationOperation) -> Reply {
-        if self.timed_out_call_reply.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
+        if self.overdue_reply_receiver.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
             let (reply, replies) = channel::bounded(1);
             // The core thread ends only with the process.
             let _ = self.core_commands.send(CoreCommand::Reservation(ReservationCall { operation, client, reply }));
             match replies.recv_timeout(CALL_TIMEOUT) {
                 Ok(reply) => return reply,
-                Err(_) => self.timed_out_call_reply = Some(replies),
+                Err(_) => self.overdue_reply_receiver = Some(replies),
             }
         }
         Reply::Refused(CoreThreadBusyError.to_string())
@@ -95,12 +95,12 @@ impl ReservationServiceHandle {
 #[derive(Debug)]
 pub(super) struct ReservationService {
     events: WakingSender<SubscriptionTopic>,
-    names: UserNames,
+    names: UserNameCache,
     /// The reserved GPUs in the last report, those of them that had a user name, and the rest of the ledger's state.
     last_reported_state: ((u32, u32), QueueState),
     next_idle_tick: Timestamp,
     next_queue_tick: Timestamp,
-    next_report: Timestamp,
+    next_report_time: Timestamp,
     is_report_due: bool,
 }
 
@@ -108,11 +108,11 @@ impl ReservationService {
     /// Answers a client.
     pub fn handle_call(&mut self, transport: &mut Transport, call: ReservationCall) {
         let (now, local_id, UserId(uid)) = (clock::now(), transport.membership.node().id(), call.client.user);
-        let uid = demo_users::uid_for(&call).unwrap_or(uid);
+        let uid = demo_users::simulated_uid(&call).unwrap_or(uid);
         let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_identified());
         let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
             ReservationOperation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
-            ReservationOperation::Hold(hold) => Reply::Held(answer_holder(
+            ReservationOperation::Hold(hold) => Reply::Held(answer_hold_request(
                 endpoint,
                 local_id,
                 hold,
@@ -121,7 +121,7 @@ impl ReservationService {
             )),
             ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
             ReservationOperation::Subscribe(SubscriptionTopic::Queue(token)) => {
-                endpoint.queue.record_activity(queue_time(), QueueClient { uid, token, pid });
+                endpoint.queue.record_activity(current_queue_time(), QueueClient { uid, token, pid });
                 Reply::Ack
             }
             ReservationOperation::Release(request) => {
@@ -147,21 +147,26 @@ impl ReservationService {
         pid: Option<u32>,
         request: QueueRequest,
     ) -> Reply {
-        let (time, client) = (queue_time(), |token| QueueClient { uid, token, pid });
-        let full = |QueueFull| QueueReply::Full(WAITING_JOBS_PER_USER_MAX as u32);
+        let (time, client) = (current_queue_time(), |token| QueueClient { uid, token, pid });
+        let to_queue_full_reply = |QueueFull| QueueReply::Full(WAITING_JOBS_PER_USER_MAX as u32);
         let reply = match request {
-            QueueRequest::Enqueue(token, jobs) => endpoint.queue.enqueue(time, client(token), jobs).err().map(full),
+            QueueRequest::Enqueue(token, jobs) => {
+                endpoint.queue.enqueue(time, client(token), jobs).err().map(to_queue_full_reply)
+            }
             QueueRequest::Dequeue(token, ids) => {
                 endpoint.queue.dequeue(time, client(token), &ids);
                 None
             }
             QueueRequest::Turns(token) => Some(QueueReply::Turns(endpoint.queue.turns(time, client(token)))),
             QueueRequest::Wait(token, job, status) => Some(
-                endpoint.queue.report_waiting(time, client(token), job, status).map_or_else(full, QueueReply::Position),
+                endpoint
+                    .queue
+                    .report_waiting(time, client(token), job, status)
+                    .map_or_else(to_queue_full_reply, QueueReply::Position),
             ),
             QueueRequest::Claim(host, claim, job, intent) => {
                 // The client repeats the claim until it gets an answer.
-                let answer = self.names.get_or_number(time.now, uid).and_then(|user| {
+                let answer = self.names.name_or_uid_fallback(time.now, uid).and_then(|user| {
                     let details = Some(endpoint.queue.claim_details(time, uid, user, &job, intent));
                     endpoint.forward_claim(time.now, local_id, &OutgoingClaim { host, claim, details }, pid)
                 });
@@ -170,7 +175,7 @@ impl ReservationService {
             }
             QueueRequest::Hold(hold, job) => {
                 let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
-                let answer = answer_holder(endpoint, local_id, hold, owner, Some(job));
+                let answer = answer_hold_request(endpoint, local_id, hold, owner, Some(job));
                 Some(QueueReply::Held(answer, endpoint.ledger.limits().max_job_time_seconds))
             }
             QueueRequest::ReservedGpus => Some(QueueReply::ReservedGpus(endpoint.ledger.reserved_gpus())),
@@ -183,15 +188,15 @@ impl ReservationService {
     pub fn run(&mut self, transport: &mut Transport) {
         let now = clock::now();
         let is_idle = self.deadline(transport).is_none() && self.last_reported_state == Default::default();
-        let is_due = !is_idle || self.next_idle_tick <= now;
-        if is_due {
+        let is_tick_due = !is_idle || self.next_idle_tick <= now;
+        if is_tick_due {
             self.next_idle_tick = now.after(IDLE_TICK_INTERVAL);
             transport.membership.update_reservations(now, |endpoint| endpoint.tick(now, processes::is_alive));
         }
         if self.next_queue_tick <= now && !transport.membership.reservations().queue.is_idle() {
             self.next_queue_tick = now.after(QUEUE_TICK_INTERVAL);
             transport.membership.update_reservations(now, |endpoint| {
-                endpoint.queue.tick(queue_time(), processes::is_alive);
+                endpoint.queue.tick(current_queue_time(), processes::is_alive);
                 endpoint.queue.resolve_names(|uid| self.names.get(uid));
             });
         }
@@ -201,7 +206,7 @@ impl ReservationService {
                 let _ = self.events.send(topic);
             }
         }
-        if !is_due {
+        if !is_tick_due {
             return;
         }
         let state = transport.membership.reservations().ledger.reservations().fold(
@@ -212,8 +217,8 @@ impl ReservationService {
         );
         let state = (state, transport.membership.queue_state());
         self.is_report_due |= std::mem::replace(&mut self.last_reported_state, state) != state;
-        if self.is_report_due && self.next_report <= now {
-            (self.is_report_due, self.next_report) = (false, now.after(REPORT_INTERVAL_MIN));
+        if self.is_report_due && self.next_report_time <= now {
+            (self.is_report_due, self.next_report_time) = (false, now.after(REPORT_INTERVAL_MIN));
             transport.handle_input(NodeInput::LocalStateChanged);
         }
     }
@@ -226,7 +231,7 @@ impl ReservationService {
             .next_tick_deadline()
             .into_iter()
             .chain((!transport.membership.reservations().queue.is_idle()).then_some(self.next_queue_tick))
-            .chain(self.is_report_due.then_some(self.next_report))
+            .chain(self.is_report_due.then_some(self.next_report_time))
             .min()
     }
 }
@@ -249,7 +254,7 @@ pub(super) fn update_ledger(transport: &mut Transport, settings: &DaemonSettings
 }
 
 /// An older holder describes no `job`.
-fn answer_holder(
+fn answer_hold_request(
     endpoint: &mut ReservationEndpoint,
     local_id: NodeId,
     hold: HoldReservationRequest,
@@ -258,12 +263,12 @@ fn answer_holder(
 ) -> HoldReservationAnswer {
     match job {
         // A running job is not checked, because the host's id changes with its address.
-        _ if hold.host != local_id && hold.running_on == 0 => HoldReservationAnswer::WrongDaemon,
+        _ if hold.host != local_id && hold.active_gpu_mask == 0 => HoldReservationAnswer::WrongDaemon,
         Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
         None => endpoint.ledger.hold(clock::now(), hold, owner),
     }
 }
 
-fn queue_time() -> QueueTime {
-    QueueTime { now: clock::now(), unix_micros: clock::unix_micros() }
+fn current_queue_time() -> ClockReadings {
+    ClockReadings { now: clock::now(), unix_micros: clock::unix_micros() }
 }

@@ -22,30 +22,30 @@ struct TrackedCall {
 
 /// One read or write, until the value is dropped.
 #[derive(Debug)]
-pub(super) struct OngoingCallGuard {
+pub(super) struct TrackedCallGuard {
     tracker: StallTracker,
     id: u64,
 }
 
 impl StallTracker {
     /// Registers a call, described as in `reading /proc/loadavg`.
-    pub fn track_call(&self, description: &Arc<str>) -> OngoingCallGuard {
+    pub fn track_call(&self, description: &Arc<str>) -> TrackedCallGuard {
         let mut entries = self.entries();
         // Entries are ordered by id, and therefore by start time.
         let id = entries.last().map_or(0, |last| last.id + 1);
         entries.push(TrackedCall { id, description: Arc::clone(description), started_at: clock::now() });
-        OngoingCallGuard { tracker: self.clone(), id }
+        TrackedCallGuard { tracker: self.clone(), id }
     }
 
     /// Calls that have lasted at least [`STALL_THRESHOLD`], oldest first.
     pub fn stalled_calls(&self, now: Timestamp) -> Vec<BlockedOperation> {
         let entries = self.entries();
         let stalled = entries.iter().filter(|entry| now.since(entry.started_at) >= STALL_THRESHOLD);
-        let to_report = |entry: &TrackedCall| BlockedOperation {
+        let to_blocked_operation = |entry: &TrackedCall| BlockedOperation {
             what: entry.description.to_string(),
             since_hundredths: u64::try_from(now.since(entry.started_at).as_millis() / 10).unwrap_or(u64::MAX),
         };
-        stalled.map(to_report).collect()
+        stalled.map(to_blocked_operation).collect()
     }
 
     fn entries(&self) -> MutexGuard<'_, Vec<TrackedCall>> {
@@ -53,7 +53,7 @@ impl StallTracker {
     }
 }
 
-impl Drop for OngoingCallGuard {
+impl Drop for TrackedCallGuard {
     fn drop(&mut self) {
         self.tracker.entries().retain(|entry| entry.id != self.id);
     }

@@ -9,7 +9,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::gethostname;
 use tracing::{info, warn};
 
-use super::clients::colleagues::ColleagueListener;
+use super::clients::colleagues::SharedSocketListener;
 use super::file_limit::FILE_LIMIT_TARGET;
 use super::files::{FilesError, read_keyring, read_seeds, read_valid_ips};
 use super::log::Log;
@@ -20,7 +20,7 @@ use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::config::values::Port;
 use crate::model::{HostName, HostNameError, NetworkList};
 use crate::os::clock;
@@ -34,7 +34,7 @@ use crate::os::process::privileges::{self, Account, MemoryProtection, PrivilegeD
 pub enum StartError {
     /// Started by root without `-u`, but user `peermon` does not exist.
     #[error("the system daemon runs as user {}, which does not exist", privileges::USER)]
-    NoUser,
+    DaemonUserMissing,
     /// Started without `-u` by a user other than root or `peermon`.
     #[error("only root or user {} may start the system daemon", privileges::USER)]
     NotRoot,
@@ -65,7 +65,7 @@ pub enum StartError {
     ClientSocket(#[from] SocketSetupError),
     /// The shared socket is named after its owner, whose name cannot be looked up.
     #[error("cannot share the network: user {0} has no name on this host")]
-    UnnamedOwner(u32),
+    OwnerHasNoUserName(u32),
     /// The shared socket cannot be created.
     #[error("cannot share the network at {}: {error}", .path.display())]
     SharedSocket {
@@ -111,10 +111,10 @@ pub(super) struct Listeners {
     /// The socket for group `peermon-admin`, which may drain this host.
     pub admin: Option<ClientListenSocket>,
     /// The socket for the colleagues of a private daemon's owner.
-    pub shared: Option<ColleagueListener>,
+    pub shared: Option<SharedSocketListener>,
     pub tcp: Option<TcpListener>,
     pub legacy_tcp: Option<TcpListener>,
-    _pid: Option<PidFile>,
+    _pid_file: Option<PidFile>,
 }
 
 impl StartupResources {
@@ -135,10 +135,10 @@ impl StartupResources {
         let legacy_tcp = settings.legacy_port.map(listen_tcp).transpose()?;
         let dirs = runtime_dirs(&options.source, options.detached);
         // Create a sole candidate now: the system directory needs root.
-        let only_runtime_dir = if let [only_runtime_dir] = &dirs[..] { Some(only_runtime_dir) } else { None };
-        let created_dir = only_runtime_dir.map(|only_runtime_dir| {
-            runtime::ensure_dir(only_runtime_dir, socket_access(settings.scope), target_account)
-                .map(|()| only_runtime_dir)
+        let sole_runtime_dir = if let [sole_runtime_dir] = &dirs[..] { Some(sole_runtime_dir) } else { None };
+        let created_dir = sole_runtime_dir.map(|sole_runtime_dir| {
+            runtime::ensure_dir(sole_runtime_dir, socket_access(settings.scope), target_account)
+                .map(|()| sole_runtime_dir)
         });
         drop_privileges(settings.scope, target_account)?;
 
@@ -146,7 +146,7 @@ impl StartupResources {
             InitialConfig::read(settings, name.clone())?;
         let socket_result = match created_dir {
             Some(created_dir) => {
-                created_dir.and_then(|only_runtime_dir| create_client_socket(settings, only_runtime_dir))
+                created_dir.and_then(|sole_runtime_dir| create_client_socket(settings, sole_runtime_dir))
             }
             None => runtime::run_in_first_usable_dir(&dirs, |dir| create_client_socket(settings, dir)),
         };
@@ -205,14 +205,14 @@ impl Listeners {
         let shared = listen_for_colleagues(&options.colleagues)?;
         let mut pid = None;
         if let (true, Some(socket)) = (options.detached, &unix) {
-            runtime::spawn_file_touching_thread(socket.path());
+            runtime::spawn_timestamp_refresh_thread(socket.path());
             pid = PidFile::create(socket).inspect_err(|error| warn!("cannot write the pid file: {error}")).ok();
             let path = socket.path().with_extension("log");
             if let Err(error) = log.redirect_to(&path) {
                 warn!("cannot open the log file {}: {error}", path.display());
             }
         }
-        Ok(Self { unix, admin, shared, tcp, legacy_tcp: None, _pid: pid })
+        Ok(Self { unix, admin, shared, tcp, legacy_tcp: None, _pid_file: pid })
     }
 }
 
@@ -221,7 +221,7 @@ fn account_to_switch_to(daemon_scope: DaemonScope) -> Result<Option<Account>, St
     let current_uid = privileges::current_uid();
     match (daemon_scope, current_uid) {
         (DaemonScope::User, _) => Ok(None),
-        (DaemonScope::System, 0) => privileges::daemon_account().ok_or(StartError::NoUser).map(Some),
+        (DaemonScope::System, 0) => privileges::daemon_account().ok_or(StartError::DaemonUserMissing).map(Some),
         (DaemonScope::System, uid) if privileges::daemon_account().is_some_and(|account| account.uid == uid) => {
             Ok(None)
         }
@@ -278,13 +278,13 @@ fn create_admin_socket(socket: &ClientListenSocket) -> Option<ClientListenSocket
         .ok()
 }
 
-fn listen_for_colleagues(colleagues: &[Colleagues]) -> Result<Option<ColleagueListener>, StartError> {
+fn listen_for_colleagues(colleagues: &[UserOrGroup]) -> Result<Option<SharedSocketListener>, StartError> {
     if colleagues.is_empty() {
         return Ok(None);
     }
     let uid = privileges::current_uid();
-    let path = shared_socket::path(&privileges::name_of_user(uid).ok_or(StartError::UnnamedOwner(uid))?);
-    ColleagueListener::start(&path, colleagues.to_vec())
+    let path = shared_socket::path(&privileges::name_of_user(uid).ok_or(StartError::OwnerHasNoUserName(uid))?);
+    SharedSocketListener::start(&path, colleagues.to_vec())
         .map(Some)
         .map_err(|error| StartError::SharedSocket { path, error })
 }

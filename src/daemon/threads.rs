@@ -14,7 +14,7 @@ use super::clients::{self, ClientListener};
 use super::command::CoreCommand;
 use super::core::CoreThread;
 use super::files::ConfigFilesInUse;
-use super::gpu_locks::GpuMarks;
+use super::gpu_locks::GpuLocks;
 use super::log::Log;
 use super::net::transport::Transport;
 use super::net::{address, seeds};
@@ -60,12 +60,12 @@ pub(super) struct Threads {
     /// Set while a reload is pending.
     reload_requested: Arc<AtomicBool>,
     /// Disconnects when the core has announced the departure.
-    core_done: Receiver<()>,
+    core_thread_exit: Receiver<()>,
     /// Disconnects when the client thread has cleaned up.
-    clients_done: Receiver<()>,
+    client_thread_exit: Receiver<()>,
     /// Stops the client thread at its next wake-up.
     stop: Arc<AtomicBool>,
-    clients_waker: Arc<Waker>,
+    client_thread_waker: Arc<Waker>,
 }
 
 impl Threads {
@@ -134,18 +134,18 @@ impl Threads {
         let (resolver, resolver_requests) = channel::unbounded();
         let (request_sender, snapshot_requests) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let (snapshot_replies, reply_receiver) = channel::bounded(REQUEST_QUEUE_CAPACITY);
-        let (client_progress, reload_requested) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
-        let (reservations, link) =
+        let (client_heartbeat, reload_requested) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
+        let (reservations, reservation_handle) =
             reservations::create_service_and_handle(commands.clone()).map_err(system_error("create an eventfd"))?;
         let (sender, samples) = channel::bounded(1);
         let (hours, path) = (settings.history_hours, drain_path.with_extension("history"));
         let history = (hours > 0)
             .then(|| HistoryStore::open(now, path, hours, settings.history_records_users, backfill_receiver, samples));
-        let samples = WakingSender { sender, waker: Arc::clone(&link.waker) };
+        let samples = WakingSender { sender, waker: Arc::clone(&reservation_handle.waker) };
         let mut core = CoreThread {
             history: history
                 .as_ref()
-                .map(|history| HistorySampleSender { next_sample_time: history.next_due_time(), samples }),
+                .map(|history| HistorySampleSender { next_sample_time: history.next_sample_deadline(), samples }),
             reservations,
             transport,
             shared: Arc::clone(&shared),
@@ -165,18 +165,18 @@ impl Threads {
             health: HealthState::default(),
             recent_placements: RecentPlacements::default(),
             drain_record: drain::read(&drain_path),
-            gpu_marks: GpuMarks::default(),
+            gpu_locks: GpuLocks::default(),
             external_facts: ExternalFacts::default(),
             command_sender: commands.clone(),
-            client_thread_heartbeat: Arc::clone(&client_progress),
+            client_thread_heartbeat: Arc::clone(&client_heartbeat),
         };
         let snapshots = SnapshotReader::new(
             WakingSender { sender: request_sender, waker },
             reply_receiver,
             core.snapshot(SnapshotRequest::Refresh),
         );
-        let (stop, clients_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&link.waker));
-        let clients_done = {
+        let (stop, client_thread_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&reservation_handle.waker));
+        let client_thread_exit = {
             let port = settings.port.get();
             let info = DaemonInfo {
                 name,
@@ -195,16 +195,23 @@ impl Threads {
                     .map(UserId),
                 private_daemon_owner: (settings.scope == DaemonScope::User).then(|| UserId(privileges::current_uid())),
             };
-            let handler = RequestHandler::new(Arc::clone(&shared), snapshots, info, commands.clone(), history, link);
+            let handler = RequestHandler::new(
+                Arc::clone(&shared),
+                snapshots,
+                info,
+                commands.clone(),
+                history,
+                reservation_handle,
+            );
             let max_clients = clients::clients_max(file_limit);
-            let (done_guard, clients_done) = channel::bounded::<()>(0);
+            let (exit_guard, client_thread_exit) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);
             spawn("clients", move || {
-                serve_clients(&listeners, &stop, handler, max_clients, &client_progress);
+                serve_clients(&listeners, &stop, handler, max_clients, &client_heartbeat);
                 drop(listeners);
-                drop(done_guard);
+                drop(exit_guard);
             })?;
-            clients_done
+            client_thread_exit
         };
         {
             let commands = commands.clone();
@@ -225,23 +232,23 @@ impl Threads {
         if let Some(socket) = helper_socket {
             let gpus = gpu::has_any_gpu(&machine).then(|| HelperProcessKind::Gpus(proc_root.clone()));
             let dir = paths.map(|paths| paths.settings.with_file_name(FACTS_DIR));
-            let is_needed = |dir: &PathBuf| {
+            let needs_program_helper = |dir: &PathBuf| {
                 let has_programs = |dir: &Path| !programs::list_programs(dir).is_empty();
                 has_programs(dir) || has_programs(&dir.with_file_name(CHECKS_DIR)) || settings.has_health_checks
             };
-            let programs = dir.filter(is_needed).map(HelperProcessKind::Programs);
+            let programs = dir.filter(needs_program_helper).map(HelperProcessKind::FactPrograms);
             for helper in gpus.into_iter().chain(programs) {
                 helper::start(&socket, helper).map_err(system_error("start peermon sense"))?;
             }
         }
         // Answered by the resolver with the first seeds.
         let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
-        let (done_guard, core_done) = channel::bounded::<()>(0);
+        let (exit_guard, core_thread_exit) = channel::bounded::<()>(0);
         spawn("core", move || {
             core.run(file_limit);
-            drop(done_guard);
+            drop(exit_guard);
         })?;
-        Ok(Self { commands, reload_requested, core_done, clients_done, stop, clients_waker })
+        Ok(Self { commands, reload_requested, core_thread_exit, client_thread_exit, stop, client_thread_waker })
     }
 
     /// Requests a reload. Repeated requests are coalesced.
@@ -255,10 +262,10 @@ impl Threads {
     pub fn stop(self) {
         let _ = self.commands.send(CoreCommand::Stop);
         // Nothing is sent; this waits for the sender to be dropped.
-        let _ = self.core_done.recv_timeout(LEAVE_ANNOUNCEMENT_TIMEOUT);
+        let _ = self.core_thread_exit.recv_timeout(LEAVE_ANNOUNCEMENT_TIMEOUT);
         self.stop.store(true, Ordering::Release);
-        self.clients_waker.wake();
-        let _ = self.clients_done.recv_timeout(CLEANUP_TIMEOUT);
+        self.client_thread_waker.wake();
+        let _ = self.client_thread_exit.recv_timeout(CLEANUP_TIMEOUT);
     }
 }
 
@@ -272,7 +279,7 @@ fn serve_clients(
     stop: &AtomicBool,
     handler: RequestHandler,
     max_clients: usize,
-    progress_flag: &AtomicBool,
+    heartbeat_flag: &AtomicBool,
 ) {
     let unix = listeners.unix.iter().map(|socket| ClientListener::Unix(socket.listener()));
     let admin = listeners.admin.iter().map(|socket| ClientListener::Admin(socket.listener()));
@@ -282,7 +289,7 @@ fn serve_clients(
         .chain(listeners.tcp.iter().map(ClientListener::Tcp))
         .chain(listeners.legacy_tcp.iter().map(ClientListener::Legacy))
         .collect();
-    clients::serve(&all_listeners, stop, handler, max_clients, progress_flag);
+    clients::serve(&all_listeners, stop, handler, max_clients, heartbeat_flag);
 }
 
 fn spawn(name: &'static str, run: impl FnOnce() + Send + 'static) -> Result<(), StartError> {

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 pub enum DnsError {
     /// The server's name does not resolve.
     #[error("the server's name '{name}' does not resolve ({reason})")]
-    NoSuchServer {
+    UnresolvedServerName {
         /// The name as given.
         name: String,
         /// The resolver's error.
@@ -23,7 +23,7 @@ pub enum DnsError {
     },
     /// Responses arrived, but none could be verified.
     #[error("cannot verify the reply from {server}: {reason}")]
-    Forged {
+    UnverifiableReply {
         /// Their source address.
         server: SocketAddr,
         /// What is wrong with it.
@@ -88,12 +88,12 @@ pub enum DnsError {
         key: String,
     },
     /// BADTIME
-    #[error("the clock of {server} is {} s {} this one (BADTIME)", .ahead.unsigned_abs(), if *.ahead < 0 { "behind" } else { "ahead of" })]
+    #[error("the clock of {server} is {} s {} this one (BADTIME)", .server_ahead_seconds.unsigned_abs(), if *.server_ahead_seconds < 0 { "behind" } else { "ahead of" })]
     BadTime {
         /// The server.
         server: SocketAddr,
         /// How many seconds the server's clock is ahead; negative if it is behind.
-        ahead: i64,
+        server_ahead_seconds: i64,
     },
     /// NOTZONE
     #[error("{server} reports that the name is not in the zone {zone} (NOTZONE)")]

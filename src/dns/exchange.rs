@@ -88,7 +88,7 @@ impl DnsClient {
 
     fn look_up(&mut self, owner: &OwnerName, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
         let send_query = |client: &mut Self| {
-            let (id, now) = (client.next_message_id(), wall_seconds());
+            let (id, now) = (client.next_message_id(), unix_seconds());
             let request = message::build_query(id, (owner, rtype), client.edns, client.key.as_ref(), now)?;
             client.send(&request)
         };
@@ -102,7 +102,7 @@ impl DnsClient {
 
     /// Applies `change`. Returns `false`, with nothing changed, if the records differ from the prerequisites.
     pub fn apply_address_change(&mut self, change: &AddressChange) -> Result<bool, DnsError> {
-        let request = message::build_update(self.next_message_id(), change, self.key.as_ref(), wall_seconds())?;
+        let request = message::build_update(self.next_message_id(), change, self.key.as_ref(), unix_seconds())?;
         let response = self.send(&request)?;
         message::is_update_applied(&response, change.owner.zone(), self.server())
     }
@@ -120,7 +120,7 @@ impl DnsClient {
             });
         }
         let mut retry_timeout = INITIAL_RETRY_TIMEOUT;
-        let mut refusal_count = 0;
+        let mut consecutive_socket_errors = 0;
         let mut unverified_response = None;
         // Keep the sockets, so that a response still counts after the request has been retransmitted.
         let mut sockets: Vec<Option<UdpSocket>> = self.addresses.iter().map(|_| None).collect();
@@ -137,24 +137,24 @@ impl DnsClient {
                     });
                 }
                 Ok(DnsReply::Invalid(reason)) => {
-                    refusal_count = 0;
+                    consecutive_socket_errors = 0;
                     unverified_response = Some((self.server(), reason));
                     "timed out".to_owned()
                 }
                 Err(error) if is_timeout(&error) => {
                     // A server may be listening here; a refusal from another address says nothing about this one.
-                    refusal_count = 0;
+                    consecutive_socket_errors = 0;
                     "timed out".to_owned()
                 }
                 Err(error) => {
-                    refusal_count += 1;
+                    consecutive_socket_errors += 1;
                     error.to_string()
                 }
             };
             // If the port is closed, one retry is enough for a server that is restarting.
-            let should_give_up = Instant::now() >= self.deadline || refusal_count > self.addresses.len();
+            let should_give_up = Instant::now() >= self.deadline || consecutive_socket_errors > self.addresses.len();
             match (should_give_up, unverified_response.take()) {
-                (true, Some((server, reason))) => return Err(DnsError::Forged { server, reason }),
+                (true, Some((server, reason))) => return Err(DnsError::UnverifiableReply { server, reason }),
                 (true, None) => return Err(DnsError::NoAnswer { server: self.server(), reason }),
                 (false, previous) => unverified_response = previous,
             }
@@ -173,17 +173,17 @@ impl DnsClient {
             remaining => Ok(remaining),
         };
         let mut stream = TcpStream::connect_timeout(&server, time_left()?)?;
-        let mut framed = u16::try_from(request.bytes.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
-        framed.extend_from_slice(&request.bytes);
+        let mut framed_request = u16::try_from(request.bytes.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
+        framed_request.extend_from_slice(&request.bytes);
         stream.set_write_timeout(Some(time_left()?))?;
-        stream.write_all(&framed)?;
+        stream.write_all(&framed_request)?;
         let mut read_exact = |buffer: &mut [u8]| {
-            let mut filled = 0;
-            while filled < buffer.len() {
+            let mut bytes_read = 0;
+            while bytes_read < buffer.len() {
                 stream.set_read_timeout(Some(time_left()?))?;
-                match stream.read(&mut buffer[filled..])? {
+                match stream.read(&mut buffer[bytes_read..])? {
                     0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
-                    count => filled += count,
+                    count => bytes_read += count,
                 }
             }
             Ok(())
@@ -192,11 +192,11 @@ impl DnsClient {
         read_exact(&mut len)?;
         let mut bytes = vec![0; u16::from_be_bytes(len).into()];
         read_exact(&mut bytes)?;
-        match request.classify_response(&bytes, server, wall_seconds()) {
+        match request.classify_response(&bytes, server, unix_seconds()) {
             DnsReply::Response(response) => Ok(response),
             DnsReply::Error(error) | DnsReply::Unsigned(error) => Err(TcpFailure::Server(error)),
             DnsReply::Truncated => Err(TcpFailure::Io("the TCP reply was truncated too".to_owned())),
-            DnsReply::Invalid(reason) => Err(TcpFailure::Server(DnsError::Forged { server, reason })),
+            DnsReply::Invalid(reason) => Err(TcpFailure::Server(DnsError::UnverifiableReply { server, reason })),
         }
     }
 }
@@ -212,9 +212,9 @@ fn send_udp(
     let socket = match socket {
         Some(socket) => socket,
         None => {
-            let wildcard: IpAddr =
+            let bind_address: IpAddr =
                 if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-            let new_socket = UdpSocket::bind((wildcard, 0))?;
+            let new_socket = UdpSocket::bind((bind_address, 0))?;
             new_socket.connect(server)?;
             socket.insert(new_socket)
         }
@@ -222,7 +222,7 @@ fn send_udp(
     socket.send(&request.bytes)?;
     let mut buffer = vec![0; RESPONSE_SIZE_MAX];
     // The error to report if no better response arrives.
-    let mut fallback = None;
+    let mut fallback_reply = None;
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let received = if remaining.is_zero() {
@@ -231,22 +231,22 @@ fn send_udp(
             socket.set_read_timeout(Some(remaining))?;
             socket.recv(&mut buffer)
         };
-        match (received, fallback) {
+        match (received, fallback_reply) {
             (Ok(len), previous) => {
-                match (request.classify_response(&buffer[..len], server, wall_seconds()), previous) {
+                match (request.classify_response(&buffer[..len], server, unix_seconds()), previous) {
                     (DnsReply::Unsigned(error), _) => {
                         deadline = deadline.min(Instant::now() + SIGNED_RESPONSE_WAIT);
-                        fallback = Some(DnsReply::Unsigned(error));
+                        fallback_reply = Some(DnsReply::Unsigned(error));
                     }
                     (DnsReply::Invalid(_), Some(DnsReply::Unsigned(error))) => {
-                        fallback = Some(DnsReply::Unsigned(error))
+                        fallback_reply = Some(DnsReply::Unsigned(error))
                     }
-                    (DnsReply::Invalid(reason), _) => fallback = Some(DnsReply::Invalid(reason)),
+                    (DnsReply::Invalid(reason), _) => fallback_reply = Some(DnsReply::Invalid(reason)),
                     (other, _) => return Ok(other),
                 }
             }
             (Err(error), Some(previous)) if is_timeout(&error) => return Ok(previous),
-            (Err(error), previous) if error.kind() == io::ErrorKind::Interrupted => fallback = previous,
+            (Err(error), previous) if error.kind() == io::ErrorKind::Interrupted => fallback_reply = previous,
             (Err(error), _) => return Err(error),
         }
     }
@@ -271,7 +271,8 @@ fn is_timeout(error: &io::Error) -> bool {
 }
 
 fn resolve(name: &str, port: u16, timeout: Duration) -> Result<Vec<SocketAddr>, DnsError> {
-    let resolve_error = |reason: &str| DnsError::NoSuchServer { name: name.to_owned(), reason: reason.to_owned() };
+    let resolve_error =
+        |reason: &str| DnsError::UnresolvedServerName { name: name.to_owned(), reason: reason.to_owned() };
     let (_, result) = PendingNameLookups::start([name])
         .wait_for_answers(timeout)
         .next()
@@ -287,6 +288,6 @@ fn resolve(name: &str, port: u16, timeout: Duration) -> Result<Vec<SocketAddr>, 
 }
 
 /// The Unix time, for signatures.
-fn wall_seconds() -> u64 {
+fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

@@ -26,7 +26,7 @@ pub enum TsigKeyError {
     MissingName,
     /// It is not a TSIG key.
     #[error("contains a DNSSEC key, not a TSIG key")]
-    Dnssec,
+    DnssecKey,
     /// The algorithm is too weak.
     #[error("uses {0}, which is too weak")]
     WeakAlgorithm(&'static str),
@@ -184,8 +184,8 @@ mod tests {
             ),
             ("key k { algorithm hmac-sha256; };".to_owned(), TsigKeyError::UnknownFormat),
             (format!("key k {{ algorithm hmac-sha256; secret {SECRET};"), TsigKeyError::UnknownFormat),
-            (format!("lab.test. 30 IN DNSKEY 257 3 13 {SECRET}"), TsigKeyError::Dnssec),
-            (format!("lab.test. IN KEY 512 3 8 {SECRET}"), TsigKeyError::Dnssec),
+            (format!("lab.test. 30 IN DNSKEY 257 3 13 {SECRET}"), TsigKeyError::DnssecKey),
+            (format!("lab.test. IN KEY 512 3 8 {SECRET}"), TsigKeyError::DnssecKey),
             (format!("k. IN KEY 512 3 157 {SECRET}"), TsigKeyError::WeakAlgorithm("hmac-md5")),
             (
                 format!("Private-key-format: v1.3\nAlgorithm: 163 (HMAC_SHA256)\nKey: {SECRET}\n"),

@@ -21,14 +21,14 @@ pub(super) fn parse_keys(text: &str) -> Result<Vec<RawKey>, TsigKeyError> {
     // Some editors write a byte order mark.
     let tokens = tokenize(text.trim_start_matches('\u{feff}'));
     let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
-    let mut found = Vec::new();
+    let mut distinct_keys = Vec::new();
     let mut rest = tokens.as_slice();
     while !rest.is_empty() {
         let mut length = 1;
         for parser in PARSERS {
             if let Some((key, consumed)) = parser(rest)? {
-                if !found.contains(&key) {
-                    found.push(key);
+                if !distinct_keys.contains(&key) {
+                    distinct_keys.push(key);
                 }
                 length = consumed;
                 break;
@@ -36,7 +36,7 @@ pub(super) fn parse_keys(text: &str) -> Result<Vec<RawKey>, TsigKeyError> {
         }
         rest = &rest[length..];
     }
-    Ok(found)
+    Ok(distinct_keys)
 }
 
 fn raw_key(algorithm: &str, name: &str, secret: &str) -> RawKey {
@@ -71,7 +71,7 @@ fn parse_knot_settings(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigK
 fn parse_key_record(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
     let (name, algorithm_number, secret) = match tokens {
         ["Private-key-format:", ..] => return Err(TsigKeyError::MissingName),
-        [_, "IN", "DNSKEY", ..] | [_, _, "IN", "DNSKEY", ..] => return Err(TsigKeyError::Dnssec),
+        [_, "IN", "DNSKEY", ..] | [_, _, "IN", "DNSKEY", ..] => return Err(TsigKeyError::DnssecKey),
         [name, "IN", "KEY", _, _, algorithm_number, secret @ ..]
         | [name, _, "IN", "KEY", _, _, algorithm_number, secret @ ..] => (name, algorithm_number, secret),
         _ => return Ok(None),
@@ -82,7 +82,7 @@ fn parse_key_record(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyE
         "163" => "hmac-sha256",
         "164" => "hmac-sha384",
         "165" => "hmac-sha512",
-        _ => return Err(TsigKeyError::Dnssec),
+        _ => return Err(TsigKeyError::DnssecKey),
     };
     // A long secret is written in several parts.
     Ok(Some((raw_key(algorithm, name, &secret.concat()), tokens.len())))

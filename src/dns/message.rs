@@ -134,10 +134,10 @@ pub(super) fn build_update(
         zone.push((change.owner.zone().to_wire(), Rtype::SOA))?;
         // Prerequisites (RFC 2136, 2.4): there is no CNAME, and each record set is unchanged.
         let mut prerequisites = zone.answer();
-        prerequisites.push(rrset_record(&name, Class::NONE, Rtype::CNAME))?;
+        prerequisites.push(empty_rrset_record(&name, Class::NONE, Rtype::CNAME))?;
         for rtype in ADDRESS_TYPES {
             if !change.old_addresses.iter().any(|address| record_type(*address) == rtype) {
-                prerequisites.push(rrset_record(&name, Class::NONE, rtype))?;
+                prerequisites.push(empty_rrset_record(&name, Class::NONE, rtype))?;
             }
         }
         for address in &change.old_addresses {
@@ -146,7 +146,7 @@ pub(super) fn build_update(
         // Updates (RFC 2136, 2.5).
         let mut updates = prerequisites.authority();
         for rtype in ADDRESS_TYPES {
-            updates.push(rrset_record(&name, Class::ANY, rtype))?;
+            updates.push(empty_rrset_record(&name, Class::ANY, rtype))?;
         }
         for address in &change.new_addresses {
             updates.push(address_record(&name, change.ttl, *address))?;
@@ -157,18 +157,18 @@ pub(super) fn build_update(
 }
 
 fn new_message_builder(id: u16, opcode: Opcode) -> MessageBuilder<MessageBuffer> {
-    let mut new_message_builder =
+    let mut builder =
         MessageBuilder::from_target(StaticCompressor::new(Vec::new())).expect("writing a header to a Vec cannot fail");
-    new_message_builder.set_push_limit(MESSAGE_BYTES_MAX);
-    new_message_builder.header_mut().set_id(id);
-    new_message_builder.header_mut().set_opcode(opcode);
-    new_message_builder
+    builder.set_push_limit(MESSAGE_BYTES_MAX);
+    builder.header_mut().set_id(id);
+    builder.header_mut().set_opcode(opcode);
+    builder
 }
 
 type RawRecord<'a> = Record<&'a Name<Vec<u8>>, UnknownRecordData<Vec<u8>>>;
 
 /// In an update, a record without data stands for a whole set.
-fn rrset_record(name: &Name<Vec<u8>>, class: Class, rtype: Rtype) -> RawRecord<'_> {
+fn empty_rrset_record(name: &Name<Vec<u8>>, class: Class, rtype: Rtype) -> RawRecord<'_> {
     raw_record(name, class, 0, rtype, Vec::new())
 }
 
@@ -196,24 +196,24 @@ impl DnsRequest {
 
     /// Classifies `bytes`, received from `server` at Unix time `now`.
     pub fn classify_response(&self, bytes: &[u8], server: SocketAddr, now: u64) -> DnsReply {
-        let invalid = |reason: &str| DnsReply::Invalid(reason.to_owned());
+        let invalid_reply = |reason: &str| DnsReply::Invalid(reason.to_owned());
         let (Ok(mut response), Ok(sent)) =
             (Message::from_octets(bytes.to_vec()), Message::from_octets(self.bytes.as_slice()))
         else {
-            return invalid("it is not a DNS message");
+            return invalid_reply("it is not a DNS message");
         };
         let (header, code) = (response.header(), response.header().rcode());
         if !header.qr() || header.opcode() != sent.header().opcode() {
-            return invalid("it is not a response");
+            return invalid_reply("it is not a response");
         }
         if header.id() != sent.header().id() {
-            return invalid("the message ID does not match");
+            return invalid_reply("the message ID does not match");
         }
         // A response may omit the zone of an update (RFC 2136, 3.8) and anything that the server did not process.
-        let may_omit_question = header.opcode() == Opcode::UPDATE || is_error(code);
+        let may_omit_question = header.opcode() == Opcode::UPDATE || is_failure_rcode(code);
         let has_no_question = response.header_counts().qdcount() == 0;
         if response.question() != sent.question() && !(has_no_question && may_omit_question) {
-            return invalid("the question does not match");
+            return invalid_reply("the question does not match");
         }
         if header.tc() {
             return DnsReply::Truncated;
@@ -226,20 +226,23 @@ impl DnsRequest {
             Err(ValidationError::ServerBadSig) => DnsReply::Error(DnsError::BadSignature { server, key: key() }),
             Err(ValidationError::ServerBadTime { client, server: server_time }) => {
                 let seconds = |time: Time48| time.into_octets().iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
-                DnsReply::Error(DnsError::BadTime { server, ahead: seconds(server_time) - seconds(client) })
+                DnsReply::Error(DnsError::BadTime {
+                    server,
+                    server_ahead_seconds: seconds(server_time) - seconds(client),
+                })
             }
-            Err(ValidationError::ServerUnsigned) if is_error(code) => {
+            Err(ValidationError::ServerUnsigned) if is_failure_rcode(code) => {
                 DnsReply::Unsigned(DnsError::Unsigned { server, code: code.to_string() })
             }
             Err(ValidationError::ServerUnsigned) => DnsReply::Invalid(format!("the {code} response is not signed")),
-            Err(ValidationError::BadTime) => invalid("the signature's time is out of range"),
+            Err(ValidationError::BadTime) => invalid_reply("the signature's time is out of range"),
             Err(error) => DnsReply::Invalid(format!("the {code} response has an invalid signature: {error}")),
         }
     }
 }
 
 /// Whether a response with this code carries no information about the name.
-fn is_error(code: Rcode) -> bool {
+fn is_failure_rcode(code: Rcode) -> bool {
     !matches!(code, Rcode::NOERROR | Rcode::NXDOMAIN | Rcode::YXDOMAIN | Rcode::YXRRSET | Rcode::NXRRSET)
 }
 
@@ -264,15 +267,15 @@ pub(super) fn read_address_records(
         return Err(error_for_rcode(code, owner.zone(), server));
     }
     let name = owner.to_wire();
-    let malformed = || DnsError::Other { server, code: "malformed records".to_owned() };
-    let records: Result<Vec<_>, _> = response.answer().map_err(|_| malformed())?.collect();
-    let records = records.map_err(|_| malformed())?;
+    let malformed_error = || DnsError::Other { server, code: "malformed records".to_owned() };
+    let records: Result<Vec<_>, _> = response.answer().map_err(|_| malformed_error())?.collect();
+    let records = records.map_err(|_| malformed_error())?;
     // A DNAME comes with its synthesised CNAME, in any order (RFC 6672, 3.1).
     let is_dname_ancestor = |rtype: Rtype, ancestor: &ParsedName<&Vec<u8>>| {
         rtype == Rtype::DNAME && name.ends_with(ancestor) && !ancestor.name_eq(&name)
     };
     if let Some(ancestor) = records.iter().find(|entry| is_dname_ancestor(entry.rtype(), &entry.owner())) {
-        let dname = ancestor.to_record::<Dname<_>>().map_err(|_| malformed())?.ok_or_else(malformed)?;
+        let dname = ancestor.to_record::<Dname<_>>().map_err(|_| malformed_error())?.ok_or_else(malformed_error)?;
         let (ancestor, target) = (dname.owner().to_string(), dname.data().dname().to_string());
         return Err(DnsError::BelowDname { name: owner.to_string(), ancestor, target });
     }
@@ -281,12 +284,12 @@ pub(super) fn read_address_records(
             continue;
         }
         let ttl = entry.ttl().as_secs();
-        if let Some(alias) = entry.to_record::<Cname<_>>().map_err(|_| malformed())? {
+        if let Some(alias) = entry.to_record::<Cname<_>>().map_err(|_| malformed_error())? {
             let target = alias.data().cname().to_string();
             return Err(DnsError::Alias { name: owner.to_string(), target });
         }
-        let v4 = entry.to_record::<A>().map_err(|_| malformed())?.map(|v4| IpAddr::V4(v4.data().addr()));
-        let v6 = entry.to_record::<Aaaa>().map_err(|_| malformed())?.map(|v6| IpAddr::V6(v6.data().addr()));
+        let v4 = entry.to_record::<A>().map_err(|_| malformed_error())?.map(|v4| IpAddr::V4(v4.data().addr()));
+        let v6 = entry.to_record::<Aaaa>().map_err(|_| malformed_error())?.map(|v6| IpAddr::V6(v6.data().addr()));
         for address in v4.into_iter().chain(v6) {
             sets.addresses.insert(address);
             sets.ttls.insert(ttl);

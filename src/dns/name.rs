@@ -25,10 +25,10 @@ pub enum NameError {
     TooLong(String),
     /// It contains a character other than letters, digits, `-` and `_`.
     #[error("'{0}' is not a DNS name: only letters, digits, '-' and '_' are allowed in a label")]
-    Character(String),
+    InvalidCharacter(String),
     /// It is the zone apex.
     #[error("'{name}' is the apex of the zone {zone}, which dns-update never changes")]
-    Apex {
+    ZoneApex {
         /// The name as given.
         name: String,
         /// The zone.
@@ -36,7 +36,7 @@ pub enum NameError {
     },
     /// It is outside the zone.
     #[error("'{name}' is not in the zone {zone}")]
-    Outside {
+    OutsideZone {
         /// The name as given.
         name: String,
         /// The zone.
@@ -79,18 +79,18 @@ impl fmt::Display for Zone {
 impl OwnerName {
     /// Resolves `text` in `zone`. It is either one label or a full name that ends in the zone.
     pub fn parse(text: &str, zone: &Zone) -> Result<Self, NameError> {
-        let apex = || NameError::Apex { name: excerpt(text), zone: zone.clone() };
+        let apex_error = || NameError::ZoneApex { name: excerpt(text), zone: zone.clone() };
         if text == "@" {
-            return Err(apex());
+            return Err(apex_error());
         }
         let normalized = parse(text)?;
         if normalized == zone.0 {
-            return Err(apex());
+            return Err(apex_error());
         }
-        let is_inside = normalized.strip_suffix(&zone.0).is_some_and(|prefix| prefix.ends_with('.'));
-        let name = match (is_inside, normalized.contains('.') || text.ends_with('.')) {
+        let is_inside_zone = normalized.strip_suffix(&zone.0).is_some_and(|prefix| prefix.ends_with('.'));
+        let name = match (is_inside_zone, normalized.contains('.') || text.ends_with('.')) {
             (true, _) => normalized,
-            (false, true) => return Err(NameError::Outside { name: excerpt(text), zone: zone.clone() }),
+            (false, true) => return Err(NameError::OutsideZone { name: excerpt(text), zone: zone.clone() }),
             (false, false) => parse(&format!("{normalized}.{zone}"))?,
         };
         Ok(Self { zone: zone.clone(), name })
@@ -133,7 +133,7 @@ fn parse(text: &str) -> Result<String, NameError> {
             return Err(NameError::Empty(excerpt(text)));
         }
         if !label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')) {
-            return Err(NameError::Character(excerpt(text)));
+            return Err(NameError::InvalidCharacter(excerpt(text)));
         }
         if label.len() > LABEL_LEN_MAX {
             return Err(NameError::LabelTooLong(excerpt(label)));
@@ -181,12 +181,12 @@ mod tests {
 
     #[test]
     fn rejects_apex_and_names_outside_zone() {
-        for apex in ["@", "lab.test", "LAB.test."] {
-            assert!(matches!(owner(apex, "lab.test"), Err(NameError::Apex { .. })), "{apex}");
+        for apex_error in ["@", "lab.test", "LAB.test."] {
+            assert!(matches!(owner(apex_error, "lab.test"), Err(NameError::ZoneApex { .. })), "{apex_error}");
         }
         for outside in ["www.example.org", "peermon.", "xlab.test", "a.xlab.test", "lab.test.org"] {
             let result = owner(outside, "lab.test");
-            assert!(matches!(result, Err(NameError::Outside { .. })), "{outside}: {result:?}");
+            assert!(matches!(result, Err(NameError::OutsideZone { .. })), "{outside}: {result:?}");
         }
     }
 

@@ -77,8 +77,8 @@ fn build_query(name: &str, id: u16) -> Option<Vec<u8>> {
 }
 
 fn send_query_and_receive(server: SocketAddr, query: &[u8]) -> Option<Vec<u8>> {
-    let wildcard = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(wildcard).ok()?;
+    let bind_address = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+    let socket = UdpSocket::bind(bind_address).ok()?;
     socket.connect(server).ok()?;
     socket.set_read_timeout(Some(QUERY_TIMEOUT)).ok()?;
     socket.send(query).ok()?;

@@ -58,9 +58,9 @@ impl HostFacts {
         if let Some(report) = report {
             (facts.report_facts, unreadable_count) = facts.read(FactKind::Report, report);
         }
-        let (metadata_facts, unreadable_metadata) = facts.read(FactKind::Metadata, metadata);
+        let (metadata_facts, unreadable_metadata_count) = facts.read(FactKind::Metadata, metadata);
         facts.metadata_facts = metadata_facts;
-        (facts, unreadable_count + unreadable_metadata)
+        (facts, unreadable_count + unreadable_metadata_count)
     }
 
     /// Encodes the report body.
@@ -71,9 +71,9 @@ impl HostFacts {
             return body;
         }
         // An oversized report would not be sent at all. The spelling of custom numbers is expendable.
-        let mut essential = self.report_facts.clone();
-        essential.remove(super::custom::ORIGINAL_TEXT_FACT.number);
-        self.write(FactKind::Report, &essential)
+        let mut essential_facts = self.report_facts.clone();
+        essential_facts.remove(super::custom::ORIGINAL_TEXT_FACT.number);
+        self.write(FactKind::Report, &essential_facts)
     }
 
     /// Encodes the metadata body.
@@ -98,7 +98,7 @@ impl HostFacts {
 
     /// Drops optional metadata facts, last first, until they fit in `max_len` bytes. Returns the number dropped.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
-        let mut dropped = 0;
+        let mut dropped_count = 0;
         loop {
             let (mut len, mut last) = (0, None);
             for (number, bytes) in self.metadata_facts.iter() {
@@ -106,9 +106,9 @@ impl HostFacts {
             }
             match last.filter(|_| len > max_len) {
                 Some(last) => self.metadata_facts.remove(last),
-                None => return dropped,
+                None => return dropped_count,
             }
-            dropped += 1;
+            dropped_count += 1;
         }
     }
 
@@ -164,8 +164,8 @@ fn read_optional_fact(
     if optional.iter().last().is_some_and(|(last, _)| last >= number) {
         return Err(CborError::OutOfRange);
     }
-    let known = FACTS.iter().find(|fact| fact.kind == kind && fact.number == number);
-    let is_readable = match known.map(|fact| fact.encoding) {
+    let known_fact = FACTS.iter().find(|fact| fact.kind == kind && fact.number == number);
+    let is_readable = match known_fact.map(|fact| fact.encoding) {
         Some(Encoding::Optional { is_valid: is_readable }) => is_readable(bytes),
         Some(Encoding::Item { .. }) => return Err(CborError::OutOfRange),
         Some(Encoding::None) | None => true,

@@ -10,7 +10,7 @@ use crate::model::{HostState, HostView, NodeId};
 const FACT_NUMBER: u32 = 28;
 
 /// The remaining results. Layout: for each, a length (1 byte) and the layout above.
-const EXTRA_RESULTS_FACT_NUMBER: u32 = 48;
+const EXTRA_CHECK_RESULTS_FACT_NUMBER: u32 = 48;
 
 /// Limits on the remaining results, which share the host metadata with labels and custom facts.
 const EXTRA_RESULTS_MAX: usize = 7;
@@ -20,9 +20,9 @@ const EXTRA_RESULTS_BYTES_MAX: usize = 126;
 const REASON_LEN_MAX: usize = 64;
 
 /// Checks may drain one in this many hosts, and always at least one.
-const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
+const DRAIN_LIMIT_DIVISOR: usize = 5;
 
-pub(super) const WORST_RESULT_FACT: Fact = Fact::optional(
+pub(super) const WORST_CHECK_RESULT_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Metadata,
     &[
@@ -47,13 +47,14 @@ pub(super) const WORST_RESULT_FACT: Fact = Fact::optional(
     |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),
 );
 
-pub(super) const EXTRA_RESULTS_FACT: Fact = Fact::optional(
-    EXTRA_RESULTS_FACT_NUMBER,
+pub(super) const EXTRA_CHECK_RESULTS_FACT: Fact = Fact::optional(
+    EXTRA_CHECK_RESULTS_FACT_NUMBER,
     FactKind::Metadata,
     &[],
     |bytes| read_extra_results(bytes).is_some(),
     |published, current| {
-        published.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER) != current.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER)
+        published.metadata_facts.get(EXTRA_CHECK_RESULTS_FACT_NUMBER)
+            != current.metadata_facts.get(EXTRA_CHECK_RESULTS_FACT_NUMBER)
     },
 );
 
@@ -82,8 +83,8 @@ impl HealthCheckResult {
     #[must_use]
     pub fn new(level: HealthCheckLevel, check: &str, message: &str) -> Self {
         let reason = format!("{check}: {message}");
-        let plain = reason.chars().filter(|char| *char == ' ' || char.is_ascii_graphic());
-        Self { level, reason: plain.take(REASON_LEN_MAX).collect::<String>().trim().to_owned() }
+        let printable_chars = reason.chars().filter(|char| *char == ' ' || char.is_ascii_graphic());
+        Self { level, reason: printable_chars.take(REASON_LEN_MAX).collect::<String>().trim().to_owned() }
     }
 
     /// Adds the result to this host's facts.
@@ -95,21 +96,21 @@ impl HealthCheckResult {
     pub fn add_results_to_facts(results: &[Self], facts: &mut HostFacts) -> usize {
         let Some((worst, extra_results)) = results.split_first() else { return 0 };
         worst.add_to_facts(facts);
-        let reason_max = (EXTRA_RESULTS_BYTES_MAX / extra_results.len().clamp(1, EXTRA_RESULTS_MAX)) - 2;
-        let (mut bytes, mut omitted) = (Vec::new(), extra_results.len());
+        let reason_len_max = (EXTRA_RESULTS_BYTES_MAX / extra_results.len().clamp(1, EXTRA_RESULTS_MAX)) - 2;
+        let (mut bytes, mut omitted_count) = (Vec::new(), extra_results.len());
         for result in extra_results.iter().take(EXTRA_RESULTS_MAX) {
-            let len = reason_max.max(result.name_and_message().0.len());
+            let len = reason_len_max.max(result.name_and_message().0.len());
             let reason = result.reason.get(..len).unwrap_or(&result.reason);
             if bytes.len() + 2 + reason.len() <= EXTRA_RESULTS_BYTES_MAX {
                 bytes.extend([1 + reason.len() as u8, result.level as u8]);
                 bytes.extend(reason.bytes());
-                omitted -= 1;
+                omitted_count -= 1;
             }
         }
         if !bytes.is_empty() {
-            facts.metadata_facts.put(EXTRA_RESULTS_FACT_NUMBER, &bytes);
+            facts.metadata_facts.put(EXTRA_CHECK_RESULTS_FACT_NUMBER, &bytes);
         }
-        omitted
+        omitted_count
     }
 
     /// The name of the check, and its message, which may be empty.
@@ -122,7 +123,7 @@ impl HealthCheckResult {
     #[must_use]
     pub fn all_from_host(host: &HostView) -> Vec<Self> {
         let extra_results =
-            host.further.get(EXTRA_RESULTS_FACT_NUMBER).and_then(read_extra_results).unwrap_or_default();
+            host.further.get(EXTRA_CHECK_RESULTS_FACT_NUMBER).and_then(read_extra_results).unwrap_or_default();
         Self::from_host(host).into_iter().chain(extra_results).collect()
     }
 
@@ -148,8 +149,8 @@ fn read(bytes: &[u8]) -> Option<HealthCheckResult> {
         _ => return None,
     };
     let reason = str::from_utf8(reason).ok().filter(|reason| reason.len() <= REASON_LEN_MAX)?;
-    let is_plain = reason.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
-    is_plain.then(|| HealthCheckResult { level, reason: reason.to_owned() })
+    let is_printable_ascii = reason.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
+    is_printable_ascii.then(|| HealthCheckResult { level, reason: reason.to_owned() })
 }
 
 fn read_extra_results(mut bytes: &[u8]) -> Option<Vec<HealthCheckResult>> {
@@ -168,17 +169,17 @@ fn read_extra_results(mut bytes: &[u8]) -> Option<Vec<HealthCheckResult>> {
 #[must_use]
 pub fn may_drain_local_host(local_id: NodeId, hosts: &[HostView]) -> bool {
     let live_hosts = hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
-    let (mut count, mut ahead) = (0, 0);
+    let (mut count, mut higher_priority_hosts) = (0, 0);
     for host in live_hosts {
         count += 1;
-        ahead += match HealthCheckResult::from_host(host).map(|result| result.level) {
+        higher_priority_hosts += match HealthCheckResult::from_host(host).map(|result| result.level) {
             _ if host.id == local_id => 0,
             Some(HealthCheckLevel::Drained) => 1,
             Some(HealthCheckLevel::Failing) => usize::from(host.id < local_id),
             Some(HealthCheckLevel::Warning) | None => 0,
         };
     }
-    ahead < (count / HOSTS_PER_ALLOWED_DRAIN).max(1)
+    higher_priority_hosts < (count / DRAIN_LIMIT_DIVISOR).max(1)
 }
 
 #[cfg(test)]
@@ -192,10 +193,11 @@ mod tests {
         let mut facts = HostFacts::default();
         assert_eq!(HealthCheckResult::add_results_to_facts(&results[..4], &mut facts), 0);
         assert_eq!(HealthCheckResult::from_facts(&facts).as_ref(), results.first());
-        let extra_results = read_extra_results(facts.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER).unwrap()).unwrap();
+        let extra_results =
+            read_extra_results(facts.metadata_facts.get(EXTRA_CHECK_RESULTS_FACT_NUMBER).unwrap()).unwrap();
         assert_eq!(extra_results.iter().map(|result| result.name_and_message().0).collect::<Vec<_>>(), names[1..4]);
         assert_eq!(HealthCheckResult::add_results_to_facts(&results, &mut facts), 2);
-        assert!(facts.metadata_facts.get(EXTRA_RESULTS_FACT_NUMBER).unwrap().len() <= EXTRA_RESULTS_BYTES_MAX);
+        assert!(facts.metadata_facts.get(EXTRA_CHECK_RESULTS_FACT_NUMBER).unwrap().len() <= EXTRA_RESULTS_BYTES_MAX);
         assert_eq!((read_extra_results(b"\x05\x01a"), read_extra_results(b"\x00")), (None, None));
     }
 

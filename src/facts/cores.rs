@@ -12,7 +12,11 @@ pub(super) const CORE_COUNT_FACT: Fact = Fact {
             .may_be_unknown()
             .default_column(),
         Field::new("load_per_core", "LOAD/CORE", "load1 / cores", Unit::JobsPerCore, |host| {
-            number(host.load1_hundredths.zip(host.cores).and_then(|(load, cores)| load_divided_by_cores(load, cores)))
+            number(
+                host.load1_hundredths
+                    .zip(host.cores)
+                    .and_then(|(load, cores)| load_per_core_ten_thousandths(load, cores)),
+            )
         })
         .may_be_unknown(),
     ],
@@ -24,7 +28,7 @@ pub(super) const CORE_COUNT_FACT: Fact = Fact {
 };
 
 /// In ten-thousandths: the load has two decimal places, and dividing by 64 cores needs nearly two more.
-fn load_divided_by_cores(load_hundredths: u32, cores: u32) -> Option<u64> {
+fn load_per_core_ten_thousandths(load_hundredths: u32, cores: u32) -> Option<u64> {
     let (load, cores) = (u64::from(load_hundredths) * 100, u64::from(cores));
     (load + cores / 2).checked_div(cores)
 }

@@ -75,7 +75,7 @@ pub(super) const ERROR_FACT: Fact = Fact::optional(
         "FACTS-ERROR",
         "first problem with a program in facts.d, or empty",
         Unit::Text,
-        |host| Value::Text(error_from_host(host).unwrap_or_default()),
+        |host| Value::Text(program_error_from_host(host).unwrap_or_default()),
     )
     .with_detail_row(HostDetailSection::CustomFacts, "Error")],
     |bytes| read_error(bytes).is_some(),
@@ -185,8 +185,8 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
         names.push(len);
         names.extend(text.bytes());
         if let Some(bytes) = number {
-            let received = read_numbers(&bytes).and_then(|mut numbers| numbers.pop()?);
-            let differs_from_original_text = received.is_some_and(|number| number.to_string() != *original_text);
+            let decoded_number = read_numbers(&bytes).and_then(|mut numbers| numbers.pop()?);
+            let differs_from_original_text = decoded_number.is_some_and(|number| number.to_string() != *original_text);
             original_texts.push(if differs_from_original_text { original_text.as_str() } else { "" });
             numbers.extend(bytes);
         }
@@ -205,14 +205,14 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
 }
 
 /// Publishes a problem with `facts.d`. An empty text means that there is none.
-pub fn add_custom_error(error: &str, facts: &mut HostFacts) {
+pub fn add_fact_program_error(error: &str, facts: &mut HostFacts) {
     let bytes: Vec<u8> = error.bytes().filter(|byte| is_printable(*byte)).take(ERROR_LEN_MAX).collect();
     facts.metadata_facts.put(ERROR_FACT_NUMBER, &bytes);
 }
 
 /// The first problem with the programs in `facts.d` on `host`.
 #[must_use]
-pub fn error_from_host(host: &HostView) -> Option<String> {
+pub fn program_error_from_host(host: &HostView) -> Option<String> {
     host.further.get(ERROR_FACT_NUMBER).and_then(read_error).filter(|error| !error.is_empty()).map(str::to_owned)
 }
 
@@ -225,14 +225,16 @@ fn read_original_text(bytes: &[u8]) -> Option<&str> {
 }
 
 /// The shortest decimal with the same encoding as `number`: 22.04 rather than 22.040000021457672.
-fn shortest_decimal(number: f64) -> f64 {
+fn shortest_equivalent_decimal(number: f64) -> f64 {
     /// The encoding keeps 29 significant bits, which ten decimal digits always identify.
     const DIGITS_MAX: usize = 10;
     if number.fract() == 0.0 {
         return number;
     }
-    let mut rounded = (0..DIGITS_MAX).filter_map(|digits| format!("{number:.digits$e}").parse::<f64>().ok());
-    rounded.find(|rounded| encode_number(*rounded) == encode_number(number)).unwrap_or(number)
+    let mut rounded_candidates = (0..DIGITS_MAX).filter_map(|digits| format!("{number:.digits$e}").parse::<f64>().ok());
+    rounded_candidates
+        .find(|rounded_candidates| encode_number(*rounded_candidates) == encode_number(number))
+        .unwrap_or(number)
 }
 
 /// Encodes a length followed by the leading bytes of a double.
@@ -308,7 +310,9 @@ fn read_numbers(mut rest: &[u8]) -> Option<Vec<Option<f64>>> {
         let (bytes, next) = remainder.split_at_checked(usize::from(*len))?;
         let mut padded = [0; 8];
         padded.get_mut(..bytes.len())?.copy_from_slice(bytes);
-        numbers.push(Some(f64::from_be_bytes(padded)).filter(|number| number.is_finite()).map(shortest_decimal));
+        numbers.push(
+            Some(f64::from_be_bytes(padded)).filter(|number| number.is_finite()).map(shortest_equivalent_decimal),
+        );
         rest = next;
     }
     (numbers.len() <= CUSTOM_FACTS_MAX).then_some(numbers)
@@ -327,8 +331,11 @@ mod tests {
         let custom: Vec<CustomFact> = (0..8).map(|key| fact(&format!("a{key}=0.1234567890123456789012"))).collect();
         let mut facts = HostFacts::default();
         assert_eq!(add_custom_facts(&custom, &mut facts), 8);
-        let (received, _) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
-        assert_eq!(received.report_facts.iter().map(|(number, _)| number).collect::<Vec<_>>(), [VALUES_FACT_NUMBER]);
+        let (decoded_number, _) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
+        assert_eq!(
+            decoded_number.report_facts.iter().map(|(number, _)| number).collect::<Vec<_>>(),
+            [VALUES_FACT_NUMBER]
+        );
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub(super) const DRAIN_FACT: Fact = Fact::optional(
     ],
     |bytes| read(bytes).is_some(),
     |published, current| {
-        bytes_without_start_time(published, FACT_NUMBER) != bytes_without_start_time(current, FACT_NUMBER)
+        fact_bytes_without_start_time(published, FACT_NUMBER) != fact_bytes_without_start_time(current, FACT_NUMBER)
     },
 );
 
@@ -66,13 +66,13 @@ pub(super) const DETAILS_FACT: Fact = Fact::optional(
     .may_be_unknown()],
     |bytes| read_details(bytes).is_some(),
     |published, current| {
-        bytes_without_start_time(published, DETAILS_FACT_NUMBER)
-            != bytes_without_start_time(current, DETAILS_FACT_NUMBER)
+        fact_bytes_without_start_time(published, DETAILS_FACT_NUMBER)
+            != fact_bytes_without_start_time(current, DETAILS_FACT_NUMBER)
     },
 );
 
 /// The start is derived from two clocks and can jitter by a second, which must not trigger a broadcast.
-fn bytes_without_start_time(facts: &HostFacts, number: u32) -> Option<&[u8]> {
+fn fact_bytes_without_start_time(facts: &HostFacts, number: u32) -> Option<&[u8]> {
     facts.metadata_facts.get(number)?.get(4..)
 }
 
@@ -91,13 +91,13 @@ pub struct Drain {
 
 /// The reason as it is published: trimmed, truncated, and without characters that control a terminal or reorder text.
 #[must_use]
-pub fn clean_reason(reason: &str) -> String {
+pub fn sanitize_drain_reason(reason: &str) -> String {
     let printable = reason.trim().chars().filter(|char| !is_unprintable(*char));
-    let mut clean: String = printable.take(REASON_CHARS_MAX).collect();
-    while clean.len() > REASON_BYTES_MAX {
-        clean.pop();
+    let mut sanitized: String = printable.take(REASON_CHARS_MAX).collect();
+    while sanitized.len() > REASON_BYTES_MAX {
+        sanitized.pop();
     }
-    clean.trim().to_owned()
+    sanitized.trim().to_owned()
 }
 
 /// At most `max` printable ASCII characters of `text`.
@@ -117,7 +117,7 @@ impl Drain {
             uptime.map_or(0, |uptime| i64::from(clamp_to_u32(uptime)) - i64::from(clamp_to_u32(seconds)));
         Self {
             author: printable_ascii(author, AUTHOR_LEN_MAX),
-            reason: clean_reason(reason),
+            reason: sanitize_drain_reason(reason),
             start_seconds_after_boot,
             until: None,
         }
@@ -125,22 +125,23 @@ impl Drain {
 
     /// Adds the drain to this host's facts, replacing any other, and marks the host unavailable.
     pub fn add_to_facts(&self, facts: &mut HostFacts) {
-        let ascii = self.reason.replace(|char: char| !char.is_ascii(), "?");
+        let ascii_reason = self.reason.replace(|char: char| !char.is_ascii(), "?");
         let len = [self.author.len() as u8];
         let bytes = [
             &clamp_to_u32(self.start_seconds_after_boot).to_be_bytes()[..],
             &len,
             self.author.as_bytes(),
-            ascii.as_bytes(),
+            ascii_reason.as_bytes(),
         ]
         .concat();
         facts.metadata_facts.put(FACT_NUMBER, &bytes);
         facts.refuses_new_jobs = true;
 
-        let original = if self.reason.is_ascii() { "" } else { &self.reason };
-        let (before_boot, until) =
+        let non_ascii_reason = if self.reason.is_ascii() { "" } else { &self.reason };
+        let (seconds_before_boot, until) =
             (clamp_to_u32(-self.start_seconds_after_boot), clamp_to_u32(self.until.unwrap_or(0)));
-        let details = [&before_boot.to_be_bytes()[..], &until.to_be_bytes(), original.as_bytes()].concat();
+        let details =
+            [&seconds_before_boot.to_be_bytes()[..], &until.to_be_bytes(), non_ascii_reason.as_bytes()].concat();
         if details.iter().all(|byte| *byte == 0) {
             facts.metadata_facts.remove(DETAILS_FACT_NUMBER);
         } else {
@@ -163,8 +164,8 @@ pub fn from_host(host: &HostView) -> Option<Drain> {
 
 fn read_with_details(facts: &OptionalFacts) -> Option<Drain> {
     let mut drain = read(facts.get(FACT_NUMBER)?)?;
-    if let Some((before_boot, until, reason)) = facts.get(DETAILS_FACT_NUMBER).and_then(read_details) {
-        drain.start_seconds_after_boot -= i64::from(before_boot);
+    if let Some((seconds_before_boot, until, reason)) = facts.get(DETAILS_FACT_NUMBER).and_then(read_details) {
+        drain.start_seconds_after_boot -= i64::from(seconds_before_boot);
         drain.until = (until > 0).then_some(until.into());
         if !reason.is_empty() {
             reason.clone_into(&mut drain.reason);
@@ -174,10 +175,10 @@ fn read_with_details(facts: &OptionalFacts) -> Option<Drain> {
 }
 
 fn read_details(bytes: &[u8]) -> Option<(u32, u32, &str)> {
-    let (before_boot, rest) = bytes.split_first_chunk()?;
+    let (seconds_before_boot, rest) = bytes.split_first_chunk()?;
     let (until, reason) = rest.split_first_chunk()?;
-    let reason = str::from_utf8(reason).ok().filter(|reason| clean_reason(reason) == *reason)?;
-    Some((u32::from_be_bytes(*before_boot), u32::from_be_bytes(*until), reason))
+    let reason = str::from_utf8(reason).ok().filter(|reason| sanitize_drain_reason(reason) == *reason)?;
+    Some((u32::from_be_bytes(*seconds_before_boot), u32::from_be_bytes(*until), reason))
 }
 
 fn read(bytes: &[u8]) -> Option<Drain> {
@@ -211,7 +212,7 @@ mod tests {
         let next = Drain::new("bob", "disk", 0, Some(20));
         next.add_to_facts(&mut facts);
         assert_eq!(read_with_details(&facts.metadata_facts), Some(next));
-        assert_eq!(clean_reason(&"故".repeat(99)), "故".repeat(42));
+        assert_eq!(sanitize_drain_reason(&"故".repeat(99)), "故".repeat(42));
         assert_eq!(read_details(b"\0\0\0\0\0\0\0\0a\x1b"), None);
     }
 

@@ -22,7 +22,7 @@ pub struct Field {
     /// Whether it is a default column. The default columns fit an 80-column terminal.
     pub is_default_column: bool,
     /// Whether it is a default column if any host has a value for it.
-    pub is_default_column_if_known: bool,
+    pub is_default_column_if_reported: bool,
     /// A short alias.
     alias: Option<&'static str>,
     /// The section and label of its row in `peermon show`, if it has one.
@@ -52,9 +52,9 @@ pub enum Unit {
     /// An amount of memory or disk space.
     Bytes,
     /// A map from names to byte counts.
-    Amounts,
+    NamedByteCounts,
     /// A list of GPUs.
-    Devices,
+    GpuList,
     /// A map from names to numbers or strings.
     Facts,
     /// An age in hundredths of a second.
@@ -72,7 +72,7 @@ impl Unit {
 
     /// The number of stored units per displayed unit. For example, load is stored in hundredths.
     #[must_use]
-    pub fn stored_per_displayed_unit(self) -> u32 {
+    pub fn display_divisor(self) -> u32 {
         match self {
             Self::Jobs | Self::Age => 100,
             Self::JobsPerCore => 10_000,
@@ -83,8 +83,8 @@ impl Unit {
             | Self::Flag
             | Self::Count
             | Self::Bytes
-            | Self::Amounts
-            | Self::Devices
+            | Self::NamedByteCounts
+            | Self::GpuList
             | Self::Facts
             | Self::Seconds => 1,
         }
@@ -103,9 +103,9 @@ pub enum Value<'a> {
     /// Keys and values, without spaces.
     Labels(&'a [Label]),
     /// A map from names to amounts.
-    Amounts(Vec<(String, Option<u64>)>),
+    NamedByteCounts(Vec<(String, Option<u64>)>),
     /// A list of GPUs.
-    Devices(Vec<Gpu>),
+    GpuList(Vec<Gpu>),
     /// A map from names to custom values.
     Facts(Vec<(String, Option<CustomValue>)>),
     /// A boolean.
@@ -179,7 +179,7 @@ impl Field {
             unit,
             may_be_unknown: false,
             is_default_column: false,
-            is_default_column_if_known: false,
+            is_default_column_if_reported: false,
             alias: None,
             detail_row: None,
             get,
@@ -198,8 +198,8 @@ impl Field {
         Self { detail_row: Some((section, label)), ..self }
     }
 
-    pub(super) const fn default_column_if_known(self) -> Self {
-        Self { is_default_column_if_known: true, ..self }
+    pub(super) const fn default_column_if_reported(self) -> Self {
+        Self { is_default_column_if_reported: true, ..self }
     }
 
     pub(super) const fn may_be_unknown(self) -> Self {
@@ -247,8 +247,9 @@ impl FromStr for Field {
     type Err = UnknownField;
 
     fn from_str(text: &str) -> Result<Self, UnknownField> {
-        let without_unit = |field: &Self| UNIT_SUFFIXES.iter().any(|unit| field.name.strip_suffix(unit) == Some(text));
-        let is_match = |field: &Self| field.name == text || field.alias == Some(text) || without_unit(field);
+        let matches_without_unit =
+            |field: &Self| UNIT_SUFFIXES.iter().any(|unit| field.name.strip_suffix(unit) == Some(text));
+        let is_match = |field: &Self| field.name == text || field.alias == Some(text) || matches_without_unit(field);
         let found = FIELDS.into_iter().find(is_match);
         found.ok_or_else(|| UnknownField(text.escape_debug().to_string()))
     }

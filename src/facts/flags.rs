@@ -55,7 +55,7 @@ pub struct HostFlags {
 impl HostFlags {
     /// Whether `host` reports these flags. Only older versions do not.
     #[must_use]
-    pub fn are_reported_by(host: &HostView) -> bool {
+    pub fn is_supported_by_host(host: &HostView) -> bool {
         host.further.get(FACT_NUMBER).is_some()
     }
 
@@ -64,18 +64,18 @@ impl HostFlags {
     pub fn from_host(host: &HostView) -> Self {
         let Some([bits]) = host.further.get(FACT_NUMBER) else { return Self::default() };
         let is_set = |bit: u8| bits & (1 << bit) != 0;
-        let decode_optional = |bit: u8| is_set(bit).then(|| is_set(bit + 1));
+        let decode_optional_flag = |bit: u8| is_set(bit).then(|| is_set(bit + 1));
         Self {
             reports_pressure: is_set(0),
             reports_users: is_set(1),
-            needs_reboot: decode_optional(2),
-            is_throttled: decode_optional(4),
+            needs_reboot: decode_optional_flag(2),
+            is_throttled: decode_optional_flag(4),
             has_no_gpus: is_set(6),
         }
     }
 
     /// Removes the flag for user presence.
-    pub(super) fn hide_users(facts: &mut HostFacts) {
+    pub(super) fn clear_reports_users_flag(facts: &mut HostFacts) {
         if let Some([bits]) = facts.metadata_facts.get(FACT_NUMBER) {
             match bits & !2 {
                 0 => facts.metadata_facts.remove(FACT_NUMBER),
@@ -86,11 +86,11 @@ impl HostFlags {
 
     /// Adds the flags to this host's facts if there are any to report.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
-        let encode_optional = |flag: Option<bool>| flag.map_or(0, |flag| 1 | u8::from(flag) << 1);
+        let encode_optional_flag = |flag: Option<bool>| flag.map_or(0, |flag| 1 | u8::from(flag) << 1);
         let bits = u8::from(self.reports_pressure)
             | u8::from(self.reports_users) << 1
-            | encode_optional(self.needs_reboot) << 2
-            | encode_optional(self.is_throttled) << 4
+            | encode_optional_flag(self.needs_reboot) << 2
+            | encode_optional_flag(self.is_throttled) << 4
             | u8::from(self.has_no_gpus) << 6;
         if bits > 0 {
             facts.metadata_facts.put(FACT_NUMBER, &[bits]);

@@ -40,12 +40,12 @@ mod view;
 pub use body::{HostFacts, Load};
 pub use checks::{HealthCheckLevel, HealthCheckResult, may_drain_local_host};
 pub use custom::{
-    CustomFact, CustomFactError, CustomValue, add_custom_error, add_custom_facts, error_from_host as custom_error_of,
-    from_host as custom_facts_of, parse_quantity, text_values_from_host as custom_text_of,
+    CustomFact, CustomFactError, CustomValue, add_custom_facts, add_fact_program_error, from_host as custom_facts_of,
+    parse_quantity, program_error_from_host as custom_error_of, text_values_from_host as custom_text_of,
 };
 pub use drain::{
-    AUTHOR_LEN_MAX, DRAIN_REASON_FIELD, DRAINED_UNTIL_FIELD, Drain, REASON_CHARS_MAX, clean_reason,
-    from_host as drain_of,
+    AUTHOR_LEN_MAX, DRAIN_REASON_FIELD, DRAINED_UNTIL_FIELD, Drain, REASON_CHARS_MAX, from_host as drain_of,
+    sanitize_drain_reason,
 };
 pub use fact::{FIRST_OPTIONAL_FACT_NUMBER, Fact, FactKind};
 pub use fields::{FIELDS, Field, HostDetailSection, Unit, UnknownField, Value, field_list_help};
@@ -89,12 +89,12 @@ pub const FACTS: &[Fact] = &[
     custom::KEYS_FACT,
     drain::DRAIN_FACT,
     placements::PLACED_JOBS_FACT,
-    checks::WORST_RESULT_FACT,
+    checks::WORST_CHECK_RESULT_FACT,
     gpus::STATUS_FACT,
     gpus::LAYOUT_FACT,
     gpus::FULL_MODEL_NAMES_FACT,
     gpus::TEMPERATURES_FACT,
-    gpus::DURATIONS_FACT,
+    gpus::STATE_DURATIONS_FACT,
     gpus::USERS_FACT,
     gpus::DRIVER_MEMORY_FACT,
     scheduling::POLICY_FACT,
@@ -104,7 +104,7 @@ pub const FACTS: &[Fact] = &[
     custom::ORIGINAL_TEXT_FACT,
     custom::ERROR_FACT,
     isolation::ISOLATED_HOST_FACT,
-    checks::EXTRA_RESULTS_FACT,
+    checks::EXTRA_CHECK_RESULTS_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::FACT,
 ];
@@ -120,17 +120,17 @@ pub enum FactSource {
 
 /// How the fact is transmitted, or `None` if `source` may not submit such a fact.
 #[must_use]
-pub fn fact_kind_if_source_allowed(source: FactSource, number: u32) -> Option<FactKind> {
-    let allowed: &[Fact] = match source {
+pub fn permitted_fact_kind(source: FactSource, number: u32) -> Option<FactKind> {
+    let allowed_facts: &[Fact] = match source {
         FactSource::Sensor => gpus::SENSOR_FACTS,
         FactSource::Programs => &[
             custom::VALUES_FACT,
             custom::KEYS_FACT,
             custom::ORIGINAL_TEXT_FACT,
             custom::ERROR_FACT,
-            checks::WORST_RESULT_FACT,
-            checks::EXTRA_RESULTS_FACT,
+            checks::WORST_CHECK_RESULT_FACT,
+            checks::EXTRA_CHECK_RESULTS_FACT,
         ],
     };
-    allowed.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
+    allowed_facts.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
 }

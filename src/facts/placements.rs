@@ -47,13 +47,13 @@ impl PlacedJobs {
     pub fn from_report(report: &Body) -> Vec<Self> {
         let (facts, _) = HostFacts::decode(Some(report), &Body::default());
         let (entries, _) = facts.report_facts.get(FACT_NUMBER).unwrap_or_default().as_chunks::<ENTRY_LEN>();
-        let mut remaining = PLACED_JOBS_MAX;
+        let mut remaining_job_quota = PLACED_JOBS_MAX;
         let read = |[a, b, c, d, e, f, jobs, age_seconds]: &[u8; ENTRY_LEN]| {
-            let accepted = u32::from(*jobs).min(remaining);
-            remaining -= accepted;
+            let accepted_jobs = u32::from(*jobs).min(remaining_job_quota);
+            remaining_job_quota -= accepted_jobs;
             Self {
                 target: NodeId::from_bytes([*a, *b, *c, *d, *e, *f]),
-                jobs: accepted as u8,
+                jobs: accepted_jobs as u8,
                 age_seconds: *age_seconds,
             }
         };
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn report_keeps_newest_job_placements_up_to_16_jobs() {
+    fn report_includes_only_16_most_recently_placed_jobs() {
         let placement = |host: u8| PlacedJobs { target: NodeId::from_bytes([host; 6]), jobs: 5, age_seconds: host };
         let mut facts = HostFacts::default();
         PlacedJobs::add_to_facts(&[], &mut facts);

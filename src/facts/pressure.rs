@@ -1,6 +1,6 @@
 //! Pressure stall information (PSI) over the last 10 s: `some` for CPU, and `full` for memory and I/O.
 //!
-//! If all three are below [`NEGLIGIBLE_PERCENT`], the report omits them. A flag in the host metadata distinguishes this from
+//! If all three are below [`REPORTED_PERCENT_MIN`], the report omits them. A flag in the host metadata distinguishes this from
 //! a host without PSI.
 
 use super::body::HostFacts;
@@ -12,7 +12,7 @@ use crate::model::HostView;
 const FACT_NUMBER: u32 = 17;
 
 /// Lower values are reported as 0.
-const NEGLIGIBLE_PERCENT: u8 = 5;
+const REPORTED_PERCENT_MIN: u8 = 5;
 
 pub(super) const PRESSURE_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
@@ -69,7 +69,7 @@ impl Pressure {
     /// Adds the values to this host's facts unless all are negligible.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
         let percents =
-            [self.cpu, self.memory, self.io].map(|percent| if percent < NEGLIGIBLE_PERCENT { 0 } else { percent });
+            [self.cpu, self.memory, self.io].map(|percent| if percent < REPORTED_PERCENT_MIN { 0 } else { percent });
         let len = percents.iter().rposition(|percent| *percent > 0).map_or(0, |last| last + 1);
         if len > 0 {
             facts.report_facts.put(FACT_NUMBER, &percents[..len]);

@@ -56,8 +56,11 @@ impl Problem {
             return Vec::new();
         }
         let checks = Self::from_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
-        let mut problems: Vec<Self> =
-            checks.chain(failed_gpus(host)).chain(full_disks(host)).chain(isolation(host)).collect();
+        let mut problems: Vec<Self> = checks
+            .chain(gpu_failure_problems(host))
+            .chain(full_disk_problems(host))
+            .chain(isolation_problem(host))
+            .collect();
         sort_and_deduplicate(&mut problems);
         problems
     }
@@ -98,7 +101,7 @@ fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
 }
 
-fn failed_gpus(host: &HostView) -> Vec<Problem> {
+fn gpu_failure_problems(host: &HostView) -> Vec<Problem> {
     let Gpus { trouble, list, .. } = Gpus::from_host_including_unusable(host).unwrap_or_default();
     let driver = trouble.map(|fault| ("gpu".to_owned(), format!("driver {}", fault.as_str())));
     let failed = list.iter().filter(|gpu| gpu.unusable == Some(GpuUnusableReason::Failed));
@@ -111,7 +114,7 @@ fn failed_gpus(host: &HostView) -> Vec<Problem> {
 }
 
 /// A host that peers exclude because it cannot hear them. In its own table it still accepts work, unless it is drained.
-fn isolation(host: &HostView) -> Option<Problem> {
+fn isolation_problem(host: &HostView) -> Option<Problem> {
     (host.not_offered && is_isolated(host) && drain_of(host).is_none()).then(|| Problem {
         name: "isolated".to_owned(),
         severity: Severity::Warning,
@@ -120,7 +123,7 @@ fn isolation(host: &HostView) -> Option<Problem> {
 }
 
 /// Directories with no space at all, which count even without the disk check. They get that check's names.
-fn full_disks(host: &HostView) -> impl Iterator<Item = Problem> {
+fn full_disk_problems(host: &HostView) -> impl Iterator<Item = Problem> {
     let dirs = space::from_host(host).unwrap_or_default().free;
     dirs.into_iter().filter(|(_, free)| *free == Some(0)).map(|(dir, _)| {
         let (name, dir) = if dir == TMP_DIR_NAME { ("disk".to_owned(), "/tmp") } else { (disk_check_name(dir), dir) };

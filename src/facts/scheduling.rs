@@ -11,7 +11,7 @@ const POLICY_FACT_NUMBER: u32 = 36;
 const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 
 /// The level of a host that accepts detailed claims, reserves CPUs and memory, and lists its jobs.
-const PROTOCOL_LEVEL: u32 = 1;
+const SCHEDULER_PROTOCOL_VERSION: u32 = 1;
 
 pub(super) const POLICY_FACT: Fact = Fact::optional(
     POLICY_FACT_NUMBER,
@@ -54,7 +54,7 @@ impl SchedulingPolicy {
     #[must_use]
     pub fn from_facts(metadata: &OptionalFacts) -> Option<Self> {
         let [level, gpus, seconds] = read_numbers(metadata.get(POLICY_FACT_NUMBER)?)?;
-        (level >= PROTOCOL_LEVEL).then(|| Self {
+        (level >= SCHEDULER_PROTOCOL_VERSION).then(|| Self {
             max_gpus_per_user: u8::try_from(gpus).ok().filter(|gpus| *gpus > 0),
             max_job_time_seconds: Some(seconds).filter(|seconds| *seconds > 0),
         })
@@ -62,8 +62,11 @@ impl SchedulingPolicy {
 
     /// Adds the policy to this host's facts.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
-        let numbers =
-            [PROTOCOL_LEVEL, self.max_gpus_per_user.unwrap_or(0).into(), self.max_job_time_seconds.unwrap_or(0)];
+        let numbers = [
+            SCHEDULER_PROTOCOL_VERSION,
+            self.max_gpus_per_user.unwrap_or(0).into(),
+            self.max_job_time_seconds.unwrap_or(0),
+        ];
         facts.metadata_facts.put(POLICY_FACT_NUMBER, &write_numbers(&numbers));
     }
 }
@@ -155,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn policy_without_limits_takes_one_byte() {
+    fn default_scheduling_policy_encodes_to_one_byte() {
         let mut facts = HostFacts::default();
         assert_eq!(SchedulingPolicy::from_facts(&facts.metadata_facts), None);
         SchedulingPolicy::default().add_to_facts(&mut facts);
@@ -178,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn appended_numbers_are_ignored_but_garbage_is_not() {
+    fn decoder_ignores_extra_integers_but_rejects_truncated_ones() {
         assert_eq!(read_numbers(&[2, 4, 0, 9]), Some([2, 4, 0]));
         assert_eq!(read_numbers::<3>(&[1, 0x19, 1]), None);
     }

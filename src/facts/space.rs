@@ -31,10 +31,16 @@ const FIELDS: &[Field] = &[
     })
     .with_detail_row(HostDetailSection::Disks, "Free in /tmp")
     .may_be_unknown(),
-    Field::new("free", "DISK FREE", "free space in the directories configured as sense.paths", Unit::Amounts, |host| {
-        let dirs = from_host(host).map(|space| space.free).unwrap_or_default();
-        Value::Amounts(dirs.into_iter().skip(1).map(|(name, free)| (name.to_owned(), free)).collect())
-    })
+    Field::new(
+        "free",
+        "DISK FREE",
+        "free space in the directories configured as sense.paths",
+        Unit::NamedByteCounts,
+        |host| {
+            let dirs = from_host(host).map(|space| space.free).unwrap_or_default();
+            Value::NamedByteCounts(dirs.into_iter().skip(1).map(|(name, free)| (name.to_owned(), free)).collect())
+        },
+    )
     .with_detail_row(HostDetailSection::Disks, "Free space"),
 ];
 

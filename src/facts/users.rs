@@ -12,7 +12,7 @@ const NAMES_FACT_NUMBER: u32 = 24;
 
 /// Flag bits of the byte. The lower bits hold the number of users.
 const CONSOLE_IN_USE_BIT: u8 = 0x80;
-const AVOID_HOST_BIT: u8 = 0x40;
+const DEPRIORITIZE_HOST_BIT: u8 = 0x40;
 
 /// Limits on the number of names in the host metadata and on their total length, including separators.
 const NAMES_MAX: usize = 8;
@@ -27,7 +27,7 @@ pub(super) const USER_PRESENCE_FACT: Fact = Fact::optional(
         })
         .with_detail_row(HostDetailSection::Users, "Logged in")
         .may_be_unknown()
-        .default_column_if_known(),
+        .default_column_if_reported(),
         Field::new("console", "CONSOLE", "whether a user is at the console", Unit::Flag, |host| {
             UserPresence::from_host(host).map_or(Value::Unknown, |presence| Value::Flag(presence.console))
         })
@@ -99,9 +99,9 @@ impl UserPresence {
     pub fn from_host(host: &HostView) -> Option<Self> {
         match host.further.get(FACT_NUMBER) {
             Some([byte]) => Some(Self {
-                users: u32::from(byte & (AVOID_HOST_BIT - 1)),
+                users: u32::from(byte & (DEPRIORITIZE_HOST_BIT - 1)),
                 console: byte & CONSOLE_IN_USE_BIT != 0,
-                should_avoid_host: byte & AVOID_HOST_BIT != 0,
+                should_avoid_host: byte & DEPRIORITIZE_HOST_BIT != 0,
             }),
             Some(_) | None => HostFlags::from_host(host).reports_users.then(Self::default),
         }
@@ -109,8 +109,8 @@ impl UserPresence {
 
     /// Whether ranking adds one job per core for a console user.
     #[must_use]
-    pub fn is_avoided_for_console_user(host: &HostView) -> bool {
-        matches!(host.further.get(FACT_NUMBER), Some([byte]) if byte & CONSOLE_IN_USE_BIT != 0 && byte & AVOID_HOST_BIT != 0)
+    pub fn has_console_user_penalty(host: &HostView) -> bool {
+        matches!(host.further.get(FACT_NUMBER), Some([byte]) if byte & CONSOLE_IN_USE_BIT != 0 && byte & DEPRIORITIZE_HOST_BIT != 0)
     }
 
     /// The names of the logged-in users, if `host` shares them.
@@ -121,9 +121,12 @@ impl UserPresence {
 
     /// Adds the value to this host's facts if any user is present.
     pub fn add_to_facts(self, facts: &mut HostFacts, user_names: &[String]) {
-        let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(AVOID_HOST_BIT - 1);
-        let console_flags =
-            if self.console { CONSOLE_IN_USE_BIT | if self.should_avoid_host { AVOID_HOST_BIT } else { 0 } } else { 0 };
+        let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(DEPRIORITIZE_HOST_BIT - 1);
+        let console_flags = if self.console {
+            CONSOLE_IN_USE_BIT | if self.should_avoid_host { DEPRIORITIZE_HOST_BIT } else { 0 }
+        } else {
+            0
+        };
         if users | console_flags > 0 {
             facts.report_facts.put(FACT_NUMBER, &[users | console_flags]);
         }
@@ -150,12 +153,12 @@ impl UserPresence {
         if policy == ConsolePolicy::Exclude && byte & CONSOLE_IN_USE_BIT != 0 {
             facts.refuses_new_jobs = true;
         }
-        if policy != ConsolePolicy::Avoid && byte & AVOID_HOST_BIT != 0 {
-            facts.report_facts.put(FACT_NUMBER, &[byte & !AVOID_HOST_BIT]);
+        if policy != ConsolePolicy::Avoid && byte & DEPRIORITIZE_HOST_BIT != 0 {
+            facts.report_facts.put(FACT_NUMBER, &[byte & !DEPRIORITIZE_HOST_BIT]);
         }
         if !share_presence {
             facts.report_facts.remove(FACT_NUMBER);
-            HostFlags::hide_users(facts);
+            HostFlags::clear_reports_users_flag(facts);
         }
         if !(share_presence && share_names) {
             facts.metadata_facts.remove(NAMES_FACT_NUMBER);
@@ -181,7 +184,7 @@ mod tests {
         let facts = published_facts(true, false, ConsolePolicy::Avoid);
         assert_eq!(
             (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(NAMES_FACT_NUMBER)),
-            (Some(&[CONSOLE_IN_USE_BIT | AVOID_HOST_BIT | 2][..]), None)
+            (Some(&[CONSOLE_IN_USE_BIT | DEPRIORITIZE_HOST_BIT | 2][..]), None)
         );
         assert!(!facts.refuses_new_jobs);
         let facts = published_facts(true, true, ConsolePolicy::Ignore);

@@ -10,8 +10,8 @@ pub fn host_view_from_row(row: &Row, now: Timestamp) -> HostView {
     let (facts, _) = HostFacts::decode(row.quick.as_ref(), &metadata.slow);
     let mut addresses = vec![metadata.endpoint.address];
     addresses.extend(&metadata.more_addresses);
-    let mut optional = facts.metadata_facts;
-    facts.report_facts.iter().for_each(|(number, bytes)| optional.put(number, bytes));
+    let mut optional_facts = facts.metadata_facts;
+    facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
     HostView {
         id: metadata.id,
         name: metadata.name.clone(),
@@ -30,7 +30,7 @@ pub fn host_view_from_row(row: &Row, now: Timestamp) -> HostView {
         labels: facts.labels,
         software: facts.software,
         not_offered: row.not_offered,
-        further: optional,
+        further: optional_facts,
     }
 }
 

@@ -17,33 +17,33 @@ pub(super) struct ExcludedHosts(BTreeMap<NodeId, Exclusion>);
 pub(super) struct Exclusion {
     pub failure: Failure,
     /// The delay and the time of the next attempt. `None` excludes the host for good.
-    retry_delay_and_time: Option<(Duration, Timestamp)>,
-    is_probed: bool,
+    retry_schedule: Option<(Duration, Timestamp)>,
+    has_been_reprobed: bool,
 }
 
 impl Exclusion {
     pub fn is_temporary(&self) -> bool {
-        self.retry_delay_and_time.is_some()
+        self.retry_schedule.is_some()
     }
 }
 
 impl ExcludedHosts {
     pub fn exclude(&mut self, host: NodeId, failure: Failure) {
-        self.0.insert(host, Exclusion { failure, retry_delay_and_time: None, is_probed: false });
+        self.0.insert(host, Exclusion { failure, retry_schedule: None, has_been_reprobed: false });
     }
 
     pub fn exclude_temporarily(&mut self, host: NodeId, failure: Failure) {
-        let previous = self.0.get(&host).and_then(|exclusion| exclusion.retry_delay_and_time);
+        let previous = self.0.get(&host).and_then(|exclusion| exclusion.retry_schedule);
         let delay = previous.map_or(Duration::from_secs(1), |(delay, _)| (delay * 2).min(RETRY_DELAY_MAX));
-        let retry_delay_and_time = Some((delay, clock::now().after(delay)));
-        self.0.insert(host, Exclusion { failure, retry_delay_and_time, is_probed: false });
+        let retry_schedule = Some((delay, clock::now().after(delay)));
+        self.0.insert(host, Exclusion { failure, retry_schedule, has_been_reprobed: false });
     }
 
     /// Returns true once after a temporary exclusion of `host` has ended.
-    pub fn take_due_probe(&mut self, host: NodeId) -> bool {
+    pub fn take_retry_probe_if_due(&mut self, host: NodeId) -> bool {
         self.0.get_mut(&host).is_some_and(|exclusion| {
-            exclusion.retry_delay_and_time.is_some_and(|(_, at)| at <= clock::now())
-                && !std::mem::replace(&mut exclusion.is_probed, true)
+            exclusion.retry_schedule.is_some_and(|(_, at)| at <= clock::now())
+                && !std::mem::replace(&mut exclusion.has_been_reprobed, true)
         })
     }
 
@@ -62,13 +62,15 @@ impl ExcludedHosts {
         let (now, mut removed) = (clock::now(), Vec::new());
         hosts.retain(|host| {
             let exclusion =
-                self.0.get(&id(host)).filter(|exclusion| exclusion.retry_delay_and_time.is_none_or(|(_, at)| now < at));
+                self.0.get(&id(host)).filter(|exclusion| exclusion.retry_schedule.is_none_or(|(_, at)| now < at));
             removed.extend(exclusion);
             exclusion.is_none()
         });
-        let can_recover = hosts.len() + removed.iter().filter(|exclusion| exclusion.is_temporary()).count() >= count;
-        let reported_exclusion = removed.into_iter().find(|exclusion| exclusion.is_temporary() == can_recover);
-        reported_exclusion.filter(|_| hosts.len() < count).map_or(Ok(()), Err)
+        let has_enough_after_retry =
+            hosts.len() + removed.iter().filter(|exclusion| exclusion.is_temporary()).count() >= count;
+        let exclusion_to_report =
+            removed.into_iter().find(|exclusion| exclusion.is_temporary() == has_enough_after_retry);
+        exclusion_to_report.filter(|_| hosts.len() < count).map_or(Ok(()), Err)
     }
 }
 
@@ -78,12 +80,12 @@ mod tests {
     use crate::cli::exit::Exit;
 
     #[test]
-    fn failure_is_temporary_only_if_enough_hosts_can_recover() {
+    fn host_shortage_is_temporary_only_if_enough_exclusions_expire() {
         let mut exclusions = ExcludedHosts::default();
         exclusions.exclude(NodeId::from_u64(1), Failure::new(Exit::Network, "denied", ""));
         exclusions.exclude_temporarily(NodeId::from_u64(2), Failure::new(Exit::Network, "down", ""));
         exclusions.0.entry(NodeId::from_u64(2)).and_modify(|exclusion| {
-            exclusion.retry_delay_and_time = Some((RETRY_DELAY_MAX, clock::now().after(Duration::from_secs(3600))));
+            exclusion.retry_schedule = Some((RETRY_DELAY_MAX, clock::now().after(Duration::from_secs(3600))));
         });
         let remove_excluded_hosts = |count| {
             let result = exclusions.remove_excluded_hosts(&mut vec![1, 2, 3], |host| NodeId::from_u64(*host), count);

@@ -36,7 +36,7 @@ const FIND_UUIDS_SCRIPT: &str = concat!(
     r#"[ -z "$last" ] || take "$last" "$card"; echo "${ids#,}"; [ "$count" = 0 ]; }"#,
 );
 
-const UUIDS_NOT_FOUND: &str = "cannot find the reserved GPUs in the output of nvidia-smi -L";
+const UUIDS_NOT_FOUND_MESSAGE: &str = "cannot find the reserved GPUs in the output of nvidia-smi -L";
 
 /// Some GPUs of one host, all of one vendor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,9 +58,10 @@ impl SelectedGpus {
     fn from_gpu_mask(slots: &[Gpu], granted_mask: u32, by_uuid: bool) -> Option<Self> {
         let is_granted = |gpu: &&Gpu| granted_mask & (1 << gpu.slot) != 0;
         let first = slots.iter().find(is_granted)?;
-        let same_vendor = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
+        let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
         // CUDA has no numbers for MIG instances, may skip cards that it cannot use, and renumbers under MPS.
-        let needs_uuids = same_vendor().any(|gpu| gpu.mig || gpu.mps || gpu.unusable.is_some() || gpu.free.is_none());
+        let needs_uuids =
+            same_vendor_gpus().any(|gpu| gpu.mig || gpu.mps || gpu.unusable.is_some() || gpu.free.is_none());
         let key = |gpu: &Gpu| match gpu.driver_index {
             Some(card) if gpu.mig => {
                 let instance = slots[..gpu.slot].iter().filter(|other| other.driver_index == Some(card)).count();
@@ -71,10 +72,10 @@ impl SelectedGpus {
         };
         let by_uuid = first.vendor == GpuVendor::Nvidia && (by_uuid || needs_uuids);
         Some(Self {
-            indices: same_vendor().filter(is_granted).map(|gpu| gpu.index).collect(),
+            indices: same_vendor_gpus().filter(is_granted).map(|gpu| gpu.index).collect(),
             vendor: first.vendor,
             model: first.model.clone(),
-            uuid_lookup_keys: by_uuid.then(|| same_vendor().filter(is_granted).map(key).collect()),
+            uuid_lookup_keys: by_uuid.then(|| same_vendor_gpus().filter(is_granted).map(key).collect()),
         })
     }
 
@@ -96,7 +97,7 @@ impl SelectedGpus {
             .map(|keys| format!("keys={} count={}; {FIND_UUIDS_SCRIPT}", keys.join(","), keys.len()))
     }
 
-    fn variables_by_index(&self) -> Vec<(&'static str, String)> {
+    fn index_based_env_vars(&self) -> Vec<(&'static str, String)> {
         let mut variables = match self.vendor {
             GpuVendor::Nvidia => {
                 vec![("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned()), ("CUDA_VISIBLE_DEVICES", self.index_list())]
@@ -111,10 +112,10 @@ impl SelectedGpus {
 
     /// The environment variables for the job. Call this on the GPUs' own host: it may run `nvidia-smi`.
     pub fn environment(&self) -> io::Result<Vec<(&'static str, String)>> {
-        let Some(script) = self.uuid_lookup_script() else { return Ok(self.variables_by_index()) };
+        let Some(script) = self.uuid_lookup_script() else { return Ok(self.index_based_env_vars()) };
         let output = Command::new("/bin/sh").args(["-c", &script]).output()?;
         if !output.status.success() {
-            return Err(io::Error::other(UUIDS_NOT_FOUND));
+            return Err(io::Error::other(UUIDS_NOT_FOUND_MESSAGE));
         }
         let uuids = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         Ok(vec![("CUDA_VISIBLE_DEVICES", uuids), ("PEERMON_GPUS", self.index_list())])
@@ -125,14 +126,15 @@ impl SelectedGpus {
         let user_command: Vec<u8> = user_command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
         let escaped = escape_for_printf(&user_command);
         if let Some(script) = self.uuid_lookup_script() {
-            let find = format!(r#"uuids=$({script}) || {{ echo "peermon: {UUIDS_NOT_FOUND}" >&2; exit 125; }}"#);
+            let find =
+                format!(r#"uuids=$({script}) || {{ echo "peermon: {UUIDS_NOT_FOUND_MESSAGE}" >&2; exit 125; }}"#);
             let export = r#"export CUDA_VISIBLE_DEVICES="$uuids" PEERMON_GPUS="$0""#;
             let run =
                 if user_command.is_empty() { r#"exec "$SHELL" -l"# } else { r#"exec "$SHELL" -c "$(printf %b "$1")""# };
             return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.index_list());
         }
         let variables: Vec<String> =
-            self.variables_by_index().iter().map(|(name, value)| format!("{name}={value}")).collect();
+            self.index_based_env_vars().iter().map(|(name, value)| format!("{name}={value}")).collect();
         let env = format!("exec env {}", variables.join(" "));
         if user_command.is_empty() {
             format!(r#"{env} "$SHELL" -l"#)
@@ -146,7 +148,7 @@ impl SelectedGpus {
 
 /// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
 /// `reserved_mask` is more recent than `local_host`.
-pub(crate) fn env_hiding_reserved_gpus(
+pub(crate) fn env_to_hide_reserved_gpus(
     local_host: &HostView,
     reserved_mask: Option<u32>,
 ) -> io::Result<(Vec<(&'static str, String)>, bool)> {
@@ -157,12 +159,12 @@ pub(crate) fn env_hiding_reserved_gpus(
     let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();
     let mut variables = Vec::new();
     for vendor in GpuVendor::ALL {
-        let same_vendor = || slots.iter().filter(|gpu| gpu.vendor == vendor);
-        if !same_vendor().any(|gpu| gpu.reserved) {
+        let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == vendor);
+        if !same_vendor_gpus().any(|gpu| gpu.reserved) {
             continue;
         }
-        let visible = same_vendor().filter(|gpu| is_visible(gpu)).map(|gpu| 1 << gpu.slot).sum();
-        match (SelectedGpus::from_gpu_mask(&slots, visible, false), vendor) {
+        let visible_mask = same_vendor_gpus().filter(|gpu| is_visible(gpu)).map(|gpu| 1 << gpu.slot).sum();
+        match (SelectedGpus::from_gpu_mask(&slots, visible_mask, false), vendor) {
             (Some(devices), _) => variables.extend(devices.environment()?),
             (None, GpuVendor::Nvidia) => variables.push(("CUDA_VISIBLE_DEVICES", String::new())),
             (None, GpuVendor::Amd) => variables.push(("ROCR_VISIBLE_DEVICES", String::new())),
@@ -172,8 +174,8 @@ pub(crate) fn env_hiding_reserved_gpus(
     }
     // That variable lists a reservation.
     variables.retain(|(name, _)| *name != "PEERMON_GPUS");
-    let is_any_visible = variables.is_empty() || slots.iter().any(is_visible);
-    Ok((variables, is_any_visible))
+    let has_visible_gpu = variables.is_empty() || slots.iter().any(is_visible);
+    Ok((variables, has_visible_gpu))
 }
 
 impl fmt::Display for SelectedGpus {

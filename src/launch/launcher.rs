@@ -63,9 +63,9 @@ pub(crate) struct Launcher<'a> {
     /// The number of hosts to try.
     pub max_candidates: Option<Count>,
     pub should_probe: bool,
-    pub adds_pending_load: bool,
+    pub should_add_pending_load: bool,
     /// Whether the next attempt lets the daemon choose among the best hosts. See [`burst`].
-    pub spreads_bursts: bool,
+    pub should_spread_bursts: bool,
     pub verbose: bool,
     /// Set if the connections are for jobs that may share them.
     pub reuse: Option<ConnectionReuse>,
@@ -81,8 +81,8 @@ impl<'a> Launcher<'a> {
             login,
             selection: HostSelection::Best,
             max_candidates: None,
-            adds_pending_load: true,
-            spreads_bursts: false,
+            should_add_pending_load: true,
+            should_spread_bursts: false,
             verbose: false,
             reuse: None,
             exclusions: ExcludedHosts::default(),
@@ -96,32 +96,32 @@ impl<'a> Launcher<'a> {
         self.connect_with_ranking_filter(reserver, |_| Ok(()))
     }
 
-    /// Like [`Launcher::connect_to_best_hosts`], but `narrow` can change the ranking of each round, or fail the round.
+    /// Like [`Launcher::connect_to_best_hosts`], but `filter_ranking` can change the ranking of each round, or fail the round.
     pub fn connect_with_ranking_filter(
         &mut self,
         reserver: &mut ReservationRequester,
-        mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
+        mut filter_ranking: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
-        let (query, mut placed_on) = (self.query.clone(), None);
+        let (query, mut placed_host_id) = (self.query.clone(), None);
         if matches!(self.selection, HostSelection::Named(_) | HostSelection::Last) {
-            reserver.use_unique_shape();
+            reserver.use_own_queue_group();
         }
         let (connections, mut reply) =
             reserver.retry_until_hosts_acquired(&query, self.console, |reserver, round| {
                 if round.ranking.eligible.iter().any(|ranked| self.exclusions.has_failed(ranked.host.id)) {
-                    reserver.note_avoided_host();
+                    reserver.record_avoided_host();
                 }
                 self.adjust_ranking(&mut round.ranking, reserver.is_first_round());
-                narrow(&mut round.ranking)?;
-                let place = || burst::place_on_best_host(&query, &mut round.ranking);
-                placed_on = std::mem::take(&mut self.spreads_bursts).then(place).flatten();
+                filter_ranking(&mut round.ranking)?;
+                let place_job = || burst::place_on_best_host(&query, &mut round.ranking);
+                placed_host_id = std::mem::take(&mut self.should_spread_bursts).then(place_job).flatten();
                 match reserver.host_count() {
                     1 => self.connect_to_one_host(reserver, round).map(|connection| vec![connection]),
                     count => self.connect_to_many_hosts(count, reserver, round),
                 }
             })?;
-        connections.iter().for_each(|connection| reserver.warn_if_older(&connection.host, self.console));
-        if self.adds_pending_load && placed_on != Some(connections[0].host.id) {
+        connections.iter().for_each(|connection| reserver.warn_if_older_version(&connection.host, self.console));
+        if self.should_add_pending_load && placed_host_id != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
         Ok(connections)
@@ -266,12 +266,12 @@ impl<'a> Launcher<'a> {
         round: &mut HostSelectionRound<'_>,
     ) -> Result<Vec<Connection>, Failure> {
         self.query.require_requested_host_count(&round.ranking, round.table, count)?;
-        let mut probed = BTreeMap::new();
+        let mut probed_connections = BTreeMap::new();
         // A host without a working sshd is idle, and would keep displacing one that is collecting resources.
         for host in round.ranking.best(usize::MAX) {
-            if reserver.needs_reservation() && self.exclusions.take_due_probe(host.id) {
+            if reserver.needs_reservation() && self.exclusions.take_retry_probe_if_due(host.id) {
                 match self.connect_first_reachable(&[host]) {
-                    Ok(connection) => drop(probed.insert(host.id, connection)),
+                    Ok(connection) => drop(probed_connections.insert(host.id, connection)),
                     Err(failure) => self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?,
                 }
             }
@@ -294,7 +294,7 @@ impl<'a> Launcher<'a> {
             }
             let mut connections = Vec::new();
             for host in hosts.into_iter().take(count) {
-                match probed.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
+                match probed_connections.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
                     Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
                     Err(failure) => self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?,
                 }
@@ -302,7 +302,7 @@ impl<'a> Launcher<'a> {
             if connections.len() == count {
                 return Ok(connections);
             }
-            probed.extend(connections.into_iter().map(|connection| (connection.host.id, connection)));
+            probed_connections.extend(connections.into_iter().map(|connection| (connection.host.id, connection)));
         }
     }
 
@@ -364,8 +364,8 @@ impl<'a> Launcher<'a> {
             return Err(Failure::new(results.no_answer_failure().exit, demo::NO_SSH_MESSAGE, ""));
         }
         // Each host's failure is reported once, however long the outage lasts.
-        let have_all_failed_before = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
-        if have_all_failed_before && !outcome.results.contains(&probe::ProbeResult::Chosen) {
+        let is_repeated_failure = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
+        if is_repeated_failure && !outcome.results.contains(&probe::ProbeResult::Chosen) {
             return Err(results.no_answer_failure());
         }
         let chosen = results.chosen_index(console)?;

@@ -46,7 +46,7 @@ impl GpuId {
     }
 
     /// Adds `ids` to a sensor reading.
-    pub fn add_to_reading(ids: &[Self], reading: &mut OptionalFacts) {
+    pub fn add_to_sensor_facts(ids: &[Self], reading: &mut OptionalFacts) {
         if !ids.is_empty() {
             reading.put(FACT_NUMBER, &Self::encode_all(ids));
         }
@@ -54,7 +54,7 @@ impl GpuId {
 
     /// The ids in a sensor reading. An older sensor sends none.
     #[must_use]
-    pub fn from_reading(reading: &OptionalFacts) -> Vec<Self> {
+    pub fn from_sensor_facts(reading: &OptionalFacts) -> Vec<Self> {
         reading.get(FACT_NUMBER).and_then(Self::decode_all).unwrap_or_default()
     }
 }

@@ -23,7 +23,7 @@ const ID_ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 const ID_LEN: usize = 8;
 
 /// The number of ids. The first character is a letter, so that an id never looks like a number.
-const ID_COUNT: u64 = 26 << (5 * (ID_LEN - 1));
+const POSSIBLE_ID_COUNT: u64 = 26 << (5 * (ID_LEN - 1));
 
 /// Identifies a job. It is written as eight characters, such as `kq3vx7ab`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -39,13 +39,13 @@ impl JobId {
     /// Makes an id from random bits. It returns the same id for the result of [`JobId::as_u64`].
     #[must_use]
     pub const fn from_random(bits: u64) -> Self {
-        Self(bits % ID_COUNT)
+        Self(bits % POSSIBLE_ID_COUNT)
     }
 
     /// The inverse of [`JobId::as_u64`]. Returns `None` if no id has this number.
     #[must_use]
     pub fn from_u64(number: u64) -> Option<Self> {
-        (number < ID_COUNT).then_some(Self(number))
+        (number < POSSIBLE_ID_COUNT).then_some(Self(number))
     }
 
     /// The id as a number of at most 40 bits.
@@ -316,8 +316,8 @@ mod tests {
     #[test]
     fn job_id_round_trips_through_text() {
         assert_eq!(JobId::from_random(0).to_string(), "aaaaaaaa");
-        assert_eq!(JobId::from_random(ID_COUNT - 1).to_string(), "z7777777");
-        for bits in [1, ID_COUNT, 0x0123_4567_89ab_cdef, u64::MAX] {
+        assert_eq!(JobId::from_random(POSSIBLE_ID_COUNT - 1).to_string(), "z7777777");
+        for bits in [1, POSSIBLE_ID_COUNT, 0x0123_4567_89ab_cdef, u64::MAX] {
             let id = JobId::from_random(bits);
             assert_eq!((id.to_string().parse(), JobId::from_u64(id.as_u64())), (Ok(id), Some(id)));
         }

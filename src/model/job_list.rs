@@ -84,7 +84,7 @@ pub struct HostJobs {
     /// The users who have jobs here or had some recently.
     pub users: Vec<ListedUser>,
     /// The jobs. Those of a sweep differ in little, so they share a group.
-    pub groups: Vec<(JobTraits, Vec<ListedJob>)>,
+    pub groups: Vec<(JobGroupAttributes, Vec<ListedJob>)>,
 }
 
 /// A user in a snapshot.
@@ -102,7 +102,7 @@ pub struct ListedUser {
 
 /// What the jobs of a group have in common.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct JobTraits {
+pub struct JobGroupAttributes {
     /// An index into [`HostJobs::users`], or `None` for the reservation of an older client.
     pub user: Option<u32>,
     /// Whether they run on this host. Otherwise they were submitted here and wait.

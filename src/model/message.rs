@@ -234,9 +234,9 @@ impl Message {
     /// Adds the time between `since` and `now` to the age of each record.
     #[must_use]
     pub fn with_added_age(mut self, now: Timestamp, since: Timestamp) -> Self {
-        let waited = Age::between(now, since).as_hundredths();
+        let elapsed_hundredths = Age::between(now, since).as_hundredths();
         for record in self.records_mut().into_iter().flatten() {
-            record.age = Age::from_hundredths(record.age.as_hundredths().saturating_add(waited));
+            record.age = Age::from_hundredths(record.age.as_hundredths().saturating_add(elapsed_hundredths));
         }
         self
     }

@@ -16,7 +16,7 @@ pub const NETWORK_ADDRESSES_MAX: usize = 8;
 pub const LABELS_MAX: usize = 8;
 
 /// The maximum length of a label's key and of its value, in bytes.
-const LABEL_PART_MAX: usize = 32;
+const LABEL_PART_LEN_MAX: usize = 32;
 
 /// A `KEY=VALUE` label, as set with `--label`. Each part has at most 32 characters, from a set that is safe in tables
 /// and shells.
@@ -33,7 +33,7 @@ pub enum LabelError {
     #[error("a label must have the form KEY=VALUE")]
     Form,
     /// A part is too long.
-    #[error("a label's key and value are limited to {LABEL_PART_MAX} characters each")]
+    #[error("a label's key and value are limited to {LABEL_PART_LEN_MAX} characters each")]
     TooLong,
     /// The label contains a character that is not allowed.
     #[error("a label may contain only letters, digits and -_./:+@%")]
@@ -62,7 +62,7 @@ impl FromStr for Label {
         if key.is_empty() {
             return Err(LabelError::Form);
         }
-        if key.len() > LABEL_PART_MAX || value.len() > LABEL_PART_MAX {
+        if key.len() > LABEL_PART_LEN_MAX || value.len() > LABEL_PART_LEN_MAX {
             return Err(LabelError::TooLong);
         }
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:+@%".contains(&byte);

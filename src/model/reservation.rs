@@ -91,7 +91,7 @@ pub struct HoldReservationRequest {
     /// The number of GPUs needed.
     pub count: u8,
     /// The GPUs on which the job is running; zero before it starts.
-    pub running_on: u32,
+    pub active_gpu_mask: u32,
     /// The age of the reservation, which a restarted daemon does not know.
     pub age_seconds: u32,
 }
@@ -107,7 +107,7 @@ pub enum HoldReservationAnswer {
         idle_seconds: u32,
     },
     /// The daemon is sampling or has just restarted. Ask again.
-    Settling,
+    NotReady,
     /// The grant has expired and too few GPUs are free.
     Unavailable,
     /// Another daemon made the grant.
@@ -140,7 +140,7 @@ pub struct WaitStatus {
     /// Why the last round failed.
     pub reason: Option<WaitReason>,
     /// Whether it has long been avoiding hosts that similar requests may be able to use.
-    pub is_stuck: bool,
+    pub is_avoiding_hosts: bool,
 }
 
 /// The place of a request in the queue of its submitting host.

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn hundredths_round_trip_through_seconds() {
+    fn centiseconds_round_trip_through_json_seconds() {
         for since_hundredths in (0..5_000).chain([(1 << 50) - 1, 1 << 50]) {
             let operation = BlockedOperation { what: String::new(), since_hundredths };
             let json = serde_json::to_string(&operation).unwrap();

@@ -1,7 +1,7 @@
-//! Machine-wide marks on GPUs, through which separate networks avoid booking the same one.
+//! Machine-wide locks on GPUs, through which separate networks avoid booking the same one.
 //!
-//! A mark is a listening abstract Unix socket. Any account can take or test one, the kernel releases it when its process
-//! ends, and a connection reveals its owner. Marks are visible within one network namespace.
+//! A lock is a listening abstract Unix socket. Any account can take or test one, the kernel releases it when its process
+//! ends, and a connection reveals its owner. Locks are visible within one network namespace.
 
 use std::io;
 
@@ -10,12 +10,12 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::model::gpu_id::GpuId;
 
-/// Probes that can wait for [`GpuMark::discard_probes`]. Further ones see the mark, but not its owner.
+/// Probes that can wait for [`GpuLock::discard_probes`]. Further ones see the lock, but not its owner.
 const PROBE_BACKLOG: i32 = 16;
 
-/// Which process holds a mark. The names are shared with other versions.
+/// Which process holds a lock. The names are shared with other versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MarkKind {
+pub(crate) enum GpuLockKind {
     /// A daemon, from the grant to the end of the reservation. This covers the time that the login takes.
     Grant,
     /// A job's holder. This outlasts a restart of the daemon.
@@ -26,19 +26,19 @@ pub(crate) enum MarkKind {
 
 /// The result of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MarkState {
+pub(crate) enum GpuLockState {
     Free,
     /// Held by this user, if known.
     Taken(Option<u32>),
 }
 
-/// A mark, which is released on drop.
+/// A lock, which is released on drop.
 #[derive(Debug)]
-pub(crate) struct GpuMark(Socket);
+pub(crate) struct GpuLock(Socket);
 
-impl GpuMark {
-    /// Returns `None` if the mark is taken.
-    pub fn take(id: GpuId, kind: MarkKind) -> io::Result<Option<Self>> {
+impl GpuLock {
+    /// Returns `None` if the lock is taken.
+    pub fn take(id: GpuId, kind: GpuLockKind) -> io::Result<Option<Self>> {
         let socket = new_socket()?;
         match socket.bind(&address(id, kind)?) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => Ok(None),
@@ -46,13 +46,15 @@ impl GpuMark {
         }
     }
 
-    /// Tests a mark without blocking and without taking it.
-    pub fn probe(id: GpuId, kind: MarkKind) -> io::Result<MarkState> {
+    /// Tests a lock without blocking and without taking it.
+    pub fn probe(id: GpuId, kind: GpuLockKind) -> io::Result<GpuLockState> {
         let socket = new_socket()?;
         match socket.connect(&address(id, kind)?) {
-            Ok(()) => Ok(MarkState::Taken(getsockopt(&socket, sockopt::PeerCredentials).ok().map(|peer| peer.uid()))),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(MarkState::Taken(None)),
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(MarkState::Free),
+            Ok(()) => {
+                Ok(GpuLockState::Taken(getsockopt(&socket, sockopt::PeerCredentials).ok().map(|peer| peer.uid())))
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(GpuLockState::Taken(None)),
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(GpuLockState::Free),
             Err(error) => Err(error),
         }
     }
@@ -67,11 +69,11 @@ fn new_socket() -> io::Result<Socket> {
     Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)
 }
 
-fn address(id: GpuId, kind: MarkKind) -> io::Result<SockAddr> {
+fn address(id: GpuId, kind: GpuLockKind) -> io::Result<SockAddr> {
     let suffix = match kind {
-        MarkKind::Grant => "grant",
-        MarkKind::Job => "job",
-        MarkKind::Next => "next",
+        GpuLockKind::Grant => "grant",
+        GpuLockKind::Job => "job",
+        GpuLockKind::Next => "next",
     };
     SockAddr::unix(format!("\0peermon/gpu/{:016x}/{suffix}", id.hash))
 }
@@ -83,17 +85,17 @@ mod tests {
     use crate::os::process::privileges::current_uid;
 
     #[test]
-    fn mark_is_exclusive_and_names_its_owner() {
+    fn lock_is_exclusive_and_names_its_owner() {
         let id = GpuId { slot: 0, hash: entropy::random_u64() };
-        let probe = |kind| GpuMark::probe(id, kind).unwrap();
-        let mark = GpuMark::take(id, MarkKind::Job).unwrap().unwrap();
-        assert!(GpuMark::take(id, MarkKind::Job).unwrap().is_none());
+        let probe = |kind| GpuLock::probe(id, kind).unwrap();
+        let lock = GpuLock::take(id, GpuLockKind::Job).unwrap().unwrap();
+        assert!(GpuLock::take(id, GpuLockKind::Job).unwrap().is_none());
         assert_eq!(
-            (probe(MarkKind::Job), probe(MarkKind::Grant)),
-            (MarkState::Taken(Some(current_uid())), MarkState::Free)
+            (probe(GpuLockKind::Job), probe(GpuLockKind::Grant)),
+            (GpuLockState::Taken(Some(current_uid())), GpuLockState::Free)
         );
-        assert_eq!((0..100).map(|_| probe(MarkKind::Job)).collect::<Vec<_>>()[99], MarkState::Taken(None));
-        mark.discard_probes();
-        assert_eq!(probe(MarkKind::Job), MarkState::Taken(Some(current_uid())));
+        assert_eq!((0..100).map(|_| probe(GpuLockKind::Job)).collect::<Vec<_>>()[99], GpuLockState::Taken(None));
+        lock.discard_probes();
+        assert_eq!(probe(GpuLockKind::Job), GpuLockState::Taken(Some(current_uid())));
     }
 }

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stream_is_matched_by_device_and_inode() {
+    fn journal_stream_is_identified_by_device_and_inode() {
         let file = tempfile::tempfile().unwrap();
         let (device, inode) = (file.metadata().unwrap().dev(), file.metadata().unwrap().ino());
         let matches_file = |text: String| identifies_stream(OsStr::new(&text), &file);

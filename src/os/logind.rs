@@ -19,7 +19,7 @@ pub enum LogoutPolicy {
     /// It survives.
     Survives,
     /// It survives if it runs under the user's service manager, which lingers.
-    SurvivesUnderManager,
+    SurvivesInUserScope,
     /// It is killed at logout (`KillUserProcesses`).
     Killed,
 }
@@ -33,7 +33,7 @@ impl LogoutPolicy {
         if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, property) {
             Self::Survives
         } else if Path::new(LINGER_DIR).join(&user).exists() {
-            Self::SurvivesUnderManager
+            Self::SurvivesInUserScope
         } else {
             Self::Killed
         }
@@ -45,7 +45,7 @@ impl LogoutPolicy {
 pub fn command_surviving_logout(program: &Path) -> Option<Command> {
     match LogoutPolicy::detect() {
         LogoutPolicy::Survives => Some(Command::new(program)),
-        LogoutPolicy::SurvivesUnderManager => {
+        LogoutPolicy::SurvivesInUserScope => {
             let mut command = Command::new("systemd-run");
             run_in_user_scope(&mut command, program);
             Some(command)

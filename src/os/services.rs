@@ -12,7 +12,7 @@ pub enum ServiceManager {
     /// runit
     Runit,
     /// Init scripts, run manually or by any init system.
-    Scripts,
+    InitScripts,
 }
 
 impl ServiceManager {
@@ -32,7 +32,7 @@ impl ServiceManager {
             () if path_exists("run/systemd/system") => Some(Self::Systemd),
             () if path_exists("run/openrc") && has_init_script => Some(Self::OpenRc),
             () if path_exists("run/runit") && has_runit_dir && has_runit_sv_command(root) => Some(Self::Runit),
-            () => has_init_script.then_some(Self::Scripts),
+            () => has_init_script.then_some(Self::InitScripts),
         }
     }
 
@@ -42,7 +42,7 @@ impl ServiceManager {
             () if root.join("run/systemd/system").exists() => Self::Systemd,
             () if root.join("run/openrc").exists() => Self::OpenRc,
             () if root.join("run/runit").exists() && has_runit_sv_command(root) => Self::Runit,
-            () => Self::Scripts,
+            () => Self::InitScripts,
         }
     }
 
@@ -53,7 +53,7 @@ impl ServiceManager {
             Self::Systemd => format!("systemctl {action} {name}"),
             Self::OpenRc => format!("rc-service {name} {action}"),
             Self::Runit => format!("sv {action} {name}"),
-            Self::Scripts => format!("/etc/init.d/{name} {action}"),
+            Self::InitScripts => format!("/etc/init.d/{name} {action}"),
         }
     }
 }

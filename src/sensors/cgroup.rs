@@ -105,7 +105,7 @@ impl Cgroups {
         for hierarchy in
             mounts.cgroup_lines().filter_map(|line| CgroupHierarchy::parse(&to_ascii(line.to_vec()), &process_groups))
         {
-            for group in hierarchy.groups(machine.slice) {
+            for group in hierarchy.cgroup_dirs(machine.slice) {
                 self.controllers.extend(
                     hierarchy.controllers.iter().filter_map(|name| Controller::new(hierarchy.version, name, &group)),
                 );
@@ -162,20 +162,20 @@ impl CgroupHierarchy {
 
     /// The groups whose limits count: the root, `user.slice` (where every login lands), and for a private daemon its
     /// user's slice.
-    fn groups(&self, slice: SystemdSlice) -> Vec<PathBuf> {
-        let mut groups = vec![self.mount_point.clone()];
+    fn cgroup_dirs(&self, slice: SystemdSlice) -> Vec<PathBuf> {
+        let mut cgroup_dirs = vec![self.mount_point.clone()];
         if slice == SystemdSlice::Host {
-            groups.push(self.mount_point.join("user.slice"));
+            cgroup_dirs.push(self.mount_point.join("user.slice"));
         }
         let mut parts = self.process_path.split('/').skip(1);
         if let (SystemdSlice::User, Some(user_slice @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
             let user_slice = self.mount_point.join(user_slice);
             if user.starts_with("user-") && user.ends_with(".slice") {
-                groups.push(user_slice.join(user));
+                cgroup_dirs.push(user_slice.join(user));
             }
-            groups.push(user_slice);
+            cgroup_dirs.push(user_slice);
         }
-        groups
+        cgroup_dirs
     }
 }
 
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_on_all_logins_apply_to_system_daemon() {
+    fn system_daemon_reports_limits_of_top_level_user_slice() {
         let files = [
             ("cgroup/user.slice/memory.max", "10240"),
             ("cgroup/user.slice/memory.high", "6144"),

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_check_waits_for_its_blocked_thread() {
+    fn directory_check_starts_no_new_thread_while_one_is_blocked() {
         let (answer, outcome) = channel::bounded(1);
         let mut check = DirCheck { path: "/proc".into(), pending_outcome: Some(outcome) };
         assert_eq!(check.run(), Err("/proc does not respond".to_owned()));

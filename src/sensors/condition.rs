@@ -30,7 +30,7 @@ pub struct HostCondition {
 impl HostCondition {
     pub(super) fn read(machine: &LocalMachine) -> Self {
         let has_reboot_file = REBOOT_REQUIRED_FILES.iter().any(|file| machine.run.join(file).exists());
-        let has_notifier = || REBOOT_NOTIFIERS.iter().any(|notifier| machine.share.join(notifier).exists());
+        let has_notifier = || REBOOT_NOTIFIERS.iter().any(|notifier| machine.usr_share.join(notifier).exists());
         let needs_reboot = if has_reboot_file { Some(true) } else { has_notifier().then_some(false) };
         // All CPUs of a package have the same counter. Only Intel CPUs have one.
         let counter_path = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle/package_throttle_count");
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn pending_reboot_is_unknown_without_a_notifier() {
+    fn reboot_status_is_unknown_without_update_notifier() {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(read_condition(root.path()), HostCondition::default());
         fs::create_dir_all(root.path().join("share/update-notifier")).unwrap();

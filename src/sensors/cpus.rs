@@ -29,7 +29,7 @@ impl CpuListFiles {
 
     /// The CPU affinity of init. If `ProtectProc` or `hidepid` hides init, the daemon's own affinity stands in for it,
     /// because it is inherited.
-    fn allowed(&mut self, cx: &ReadContext<'_>) -> Option<String> {
+    fn allowed_cpus(&mut self, cx: &ReadContext<'_>) -> Option<String> {
         let status = self.process_status_files.iter_mut().find_map(|status| status.read_text(cx))?;
         status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).map(str::to_owned)
     }
@@ -38,8 +38,8 @@ impl CpuListFiles {
 /// Changes whenever the number of CPUs in `cpuinfo` does.
 #[derive(Debug, PartialEq)]
 enum CpuinfoCacheKey {
-    Online(String),
-    Stored(FileVersion),
+    OnlineCpus(String),
+    RegularFile(FileVersion),
 }
 
 /// Counts the CPUs that init of this machine or container may use.
@@ -60,10 +60,10 @@ impl LogicalCpuCounter {
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u32> {
         let version = match self.cpuinfo.backing_kind() {
             Some(FileBackingKind::Kernel) | None => {
-                self.cpu_list_files.online.read_text(cx).map(CpuinfoCacheKey::Online)
+                self.cpu_list_files.online.read_text(cx).map(CpuinfoCacheKey::OnlineCpus)
             }
             Some(FileBackingKind::Regular) => {
-                FileVersion::read(self.cpuinfo.path()).ok().flatten().map(CpuinfoCacheKey::Stored)
+                FileVersion::read(self.cpuinfo.path()).ok().flatten().map(CpuinfoCacheKey::RegularFile)
             }
             Some(FileBackingKind::Fuse) => None,
         };
@@ -75,8 +75,8 @@ impl LogicalCpuCounter {
             .get_or_compute(version, || count(&mut self.cpuinfo, |line| line.starts_with(b"processor")))
             // `cpu0 …`, but not the total in `cpu …`.
             .or_else(|| count(&mut self.stat, |line| matches!(line, [b'c', b'p', b'u', b'0'..=b'9', ..])))?;
-        let allowed = self.cpu_list_files.allowed(cx).and_then(|list| count_processors(&list));
-        Some(cpu_count.min(allowed.unwrap_or(cpu_count)))
+        let allowed_cpus = self.cpu_list_files.allowed_cpus(cx).and_then(|list| count_processors(&list));
+        Some(cpu_count.min(allowed_cpus.unwrap_or(cpu_count)))
     }
 }
 
@@ -94,18 +94,19 @@ impl PhysicalCoreCounter {
 
     /// `None` if the topology is not visible.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Option<u32> {
-        let allowed = self.cpu_list_files.allowed(cx);
-        let key = self.cpu_list_files.online.read_text(cx).map(|online| (online, allowed.clone()));
+        let allowed_cpus = self.cpu_list_files.allowed_cpus(cx);
+        let key = self.cpu_list_files.online.read_text(cx).map(|online| (online, allowed_cpus.clone()));
         let count =
-            self.count.get_or_compute(key, || count_cores(&machine.sys.join(CPU_DIRECTORY), allowed.as_deref()));
+            self.count.get_or_compute(key, || count_cores(&machine.sys.join(CPU_DIRECTORY), allowed_cpus.as_deref()));
         count.filter(|cores| *cores > 0)
     }
 }
 
-fn count_cores(directory: &Path, allowed: Option<&str>) -> Option<u32> {
-    let allowed = allowed.and_then(processor_ranges);
+fn count_cores(directory: &Path, allowed_cpus: Option<&str>) -> Option<u32> {
+    let allowed_cpus = allowed_cpus.and_then(processor_ranges);
     let cpu_number = |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix("cpu")?.parse().ok();
-    let is_allowed = |cpu: &u32| allowed.as_ref().is_none_or(|ranges| ranges.iter().any(|range| range.contains(cpu)));
+    let is_allowed =
+        |cpu: &u32| allowed_cpus.as_ref().is_none_or(|ranges| ranges.iter().any(|range| range.contains(cpu)));
     // Close the directory before opening its files, in case only one descriptor is free.
     let cpus: Vec<u32> = fs::read_dir(directory).ok()?.flatten().filter_map(cpu_number).filter(is_allowed).collect();
     let mut cores = BTreeSet::new();

@@ -31,7 +31,7 @@ pub struct LocalMachine {
     /// `/sys`
     pub(super) sys: PathBuf,
     /// `/usr/share`
-    pub(super) share: PathBuf,
+    pub(super) usr_share: PathBuf,
     /// `/dev`
     pub(super) dev: PathBuf,
     /// `/usr/lib/wsl/lib`, where WSL 2 mounts the libraries of the Windows GPU driver.
@@ -43,7 +43,7 @@ pub struct LocalMachine {
 
 impl LocalMachine {
     /// The machine whose `/proc` is at `proc`. A mock `/proc` also holds the other directories, as `etc`, `run`,
-    /// `sysfs`, `share`, `dev` and `wsl`.
+    /// `sysfs`, `usr_share`, `dev` and `wsl`.
     #[must_use]
     pub fn new(proc: &Path, slice: SystemdSlice) -> Self {
         let uses_real_proc = proc == Path::new("/proc");
@@ -53,7 +53,7 @@ impl LocalMachine {
             etc: dir("/etc", "etc"),
             run: dir("/run", "run"),
             sys: dir("/sys", "sysfs"),
-            share: dir("/usr/share", "share"),
+            usr_share: dir("/usr/share", "share"),
             dev: dir("/dev", "dev"),
             wsl_lib: dir("/usr/lib/wsl/lib", "wsl"),
             slice,

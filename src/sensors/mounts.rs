@@ -48,14 +48,14 @@ impl MountWatcher {
         if !is_current {
             let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
             let file_version = is_regular_file.then(|| FileVersion::read(self.file.path()).ok()?).flatten();
-            let keep_relevant = |lines: &mut Vec<u8>, line: &[u8]| {
+            let append_if_relevant = |lines: &mut Vec<u8>, line: &[u8]| {
                 if is_relevant_mount(line, machine) {
                     lines.extend_from_slice(line);
                 }
             };
-            let table = self
-                .cache
-                .get_or_compute(file_version, || self.file.fold_lines(cx, keep_relevant).map(Arc::new).map(MountTable));
+            let table = self.cache.get_or_compute(file_version, || {
+                self.file.fold_lines(cx, append_if_relevant).map(Arc::new).map(MountTable)
+            });
             // An equal table keeps its allocation, so that comparing with it stays a pointer comparison.
             if let Some(table) = table.filter(|table| *table != self.table) {
                 self.table = table;

@@ -88,7 +88,7 @@ impl MetricProbe {
     #[must_use]
     pub fn period(&self) -> Duration {
         // Nothing can be assumed about a mock file, and an unreadable one should recover at once.
-        let period_unless_mock = |file: &CachedFile, period| match file.backing_kind() {
+        let period_if_kernel_file = |file: &CachedFile, period| match file.backing_kind() {
             Some(FileBackingKind::Kernel | FileBackingKind::Fuse) => period,
             Some(FileBackingKind::Regular) | None => Duration::ZERO,
         };
@@ -96,8 +96,8 @@ impl MetricProbe {
             MetricReader::Load(_) | MetricReader::Memory(_) => Duration::ZERO,
             MetricReader::Limits(cgroups) if cgroups.has_memory_limit() => Duration::ZERO,
             MetricReader::Limits(_) => MEDIUM_SAMPLE_PERIOD,
-            MetricReader::Cores(cpus) => period_unless_mock(&cpus.cpuinfo, MEDIUM_SAMPLE_PERIOD),
-            MetricReader::Uptime(file) => period_unless_mock(file, LONG_SAMPLE_PERIOD),
+            MetricReader::Cores(cpus) => period_if_kernel_file(&cpus.cpuinfo, MEDIUM_SAMPLE_PERIOD),
+            MetricReader::Uptime(file) => period_if_kernel_file(file, LONG_SAMPLE_PERIOD),
             MetricReader::Mounts(_) | MetricReader::Pressure(_) | MetricReader::Users(_) | MetricReader::DrainFile => {
                 SHORT_SAMPLE_PERIOD
             }

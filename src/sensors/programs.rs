@@ -51,7 +51,7 @@ const EXECUTABLE_MODE_BITS: u32 = 0o111;
 pub enum ProgramError {
     /// Another user could have modified the program.
     #[error("not run because other users can write to {} (chown root, chmod go-w)", .0.display())]
-    Writable(PathBuf),
+    WritableByOthers(PathBuf),
     /// The program cannot be opened or started.
     #[error("cannot start: {0}")]
     Start(#[from] io::Error),
@@ -114,12 +114,12 @@ impl FactProgram {
         let is_trusted = |file: &Metadata| [0, owner].contains(&file.uid()) && file.mode() & WRITABLE_BY_OTHERS == 0;
         for dir in path.ancestors().skip(1) {
             if !is_trusted(&fs::metadata(dir)?) {
-                return Err(ProgramError::Writable(dir.to_owned()));
+                return Err(ProgramError::WritableByOthers(dir.to_owned()));
             }
         }
         let file = fs::OpenOptions::new().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(&path)?;
         if !is_trusted(&file.metadata()?) {
-            return Err(ProgramError::Writable(path));
+            return Err(ProgramError::WritableByOthers(path));
         }
         let interval = read_interval(&file);
         let warning = interval

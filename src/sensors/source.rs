@@ -164,7 +164,7 @@ impl CachedFile {
         let known_backing_kind =
             self.backing_kind.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(FileBackingKind::Fuse));
         if known_backing_kind == Some(FileBackingKind::Fuse) {
-            fuse::wait_for_read_by_child(&self.path);
+            fuse::read_in_child_process(&self.path);
         }
         let file = File::open(&self.path)?;
         let value = read(&file)?;

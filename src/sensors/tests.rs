@@ -207,7 +207,7 @@ impl MockHost {
 }
 
 #[test]
-fn read_calls_are_independent_of_cpu_and_mount_count() {
+fn read_syscall_count_is_independent_of_cpus_and_mounts() {
     // `None` if the kernel has no I/O accounting.
     let read_syscalls = || -> Option<u64> {
         let counters = machine::read("/proc/thread-self/io".as_ref())?;

@@ -11,7 +11,7 @@ use crate::model::{
 
 use serde::{Deserialize, Serialize};
 
-use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
+use super::limits::{CLIENT_PROTOCOL_VERSION, PLACEMENTS_MAX, REFUSAL_REASON_LEN_MAX, REPLY_MAX, REQUEST_MAX};
 pub use super::table::{EncodedRow, RowWithCurrentValues};
 use super::{claim, first_release, hold, job_list, queue, table};
 use crate::model::cbor::check_unique;
@@ -156,7 +156,7 @@ pub enum FrameError {
     #[error("not the peermon client protocol")]
     Length,
     /// Another version of the client protocol.
-    #[error("unsupported client protocol version {0} (expected {CLIENT_VERSION})")]
+    #[error("unsupported client protocol version {0} (expected {CLIENT_PROTOCOL_VERSION})")]
     Version(u64),
     /// A kind of request or reply that this version does not know.
     #[error("unknown frame type {0} from a newer version")]
@@ -343,7 +343,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
 #[must_use]
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     match reply {
-        Reply::Refused(reason) => frame(1, reply::REFUSED, |out| out.plain_text(reason, REFUSAL_MAX)),
+        Reply::Refused(reason) => frame(1, reply::REFUSED, |out| out.plain_text(reason, REFUSAL_REASON_LEN_MAX)),
         Reply::Hosts(hosts) => {
             frame(table::TABLE_FIELD_COUNT, reply::HOSTS, |out| table::write(out, hosts, table::write_row))
         }
@@ -380,7 +380,9 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
     }
     let (kind, fields) = parse_body_header(body)?;
     match kind {
-        reply::REFUSED => fields.read(1, |reader| Ok(Reply::Refused(reader.plain_text(REFUSAL_MAX)?.to_owned()))),
+        reply::REFUSED => {
+            fields.read(1, |reader| Ok(Reply::Refused(reader.plain_text(REFUSAL_REASON_LEN_MAX)?.to_owned())))
+        }
         reply::HOSTS if fields.count == table::FIRST_RELEASE_FIELD_COUNT => {
             fields.read(table::FIRST_RELEASE_FIELD_COUNT, table::read_first_release_table).map(Reply::Hosts)
         }
@@ -418,7 +420,7 @@ pub(super) fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -
 fn encode_frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     out.append_raw_bytes(&[0; FRAME_HEADER_LEN]);
     out.array_header(2 + fields);
-    out.uint(CLIENT_VERSION);
+    out.uint(CLIENT_PROTOCOL_VERSION);
     out.uint(kind);
     write(&mut out);
     let mut frame = out.into_bytes();
@@ -451,7 +453,7 @@ fn parse_body_header(body: &[u8]) -> Result<(u64, FrameFieldReader<'_>), FrameEr
     let mut reader = Reader::new(body);
     let count = reader.array_header()?.checked_sub(2).ok_or(FrameError::Malformed)?;
     let version = reader.uint()?;
-    if version != CLIENT_VERSION {
+    if version != CLIENT_PROTOCOL_VERSION {
         return Err(FrameError::Version(version));
     }
     Ok((reader.uint()?, FrameFieldReader { reader, count }))
@@ -626,7 +628,7 @@ mod tests {
         let Ok(Reply::Refused(text)) = decode_reply(&encode_reply(&reply)[FRAME_HEADER_LEN..]) else {
             panic!("expected a refusal")
         };
-        assert_eq!((&text[..9], text.len()), ("?[31m ? x", REFUSAL_MAX));
+        assert_eq!((&text[..9], text.len()), ("?[31m ? x", REFUSAL_REASON_LEN_MAX));
     }
 
     #[test]

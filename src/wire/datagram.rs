@@ -248,8 +248,8 @@ fn encode_as_single_datagram(fields: usize, kind: u64, write: impl FnOnce(&mut W
 }
 
 /// Writes `head` and a list of `items`, split over as many messages as necessary.
-fn encode_list<T>(head: Writer, max: usize, items: &[T], elements: ListFormat<T>) -> Vec<Vec<u8>> {
-    let parts = split(items, max.saturating_sub(head.len()), elements);
+fn encode_list<T>(head: Writer, max: usize, items: &[T], list_format: ListFormat<T>) -> Vec<Vec<u8>> {
+    let parts = split(items, max.saturating_sub(head.len()), list_format);
     parts.into_iter().map(|part| [head.as_bytes(), &part.array].concat()).collect()
 }
 
@@ -378,7 +378,7 @@ fn read_probe_result(reader: &mut Reader<'_>) -> Result<Verdict, CborError> {
 #[cfg(test)]
 mod tests {
     use super::super::limits::{
-        ANNOUNCEMENT_MAX, DATAGRAM_MIN, METADATA_MAX, PLAINTEXT_MIN, REPORT_MAX, SEAL_OVERHEAD,
+        ANNOUNCEMENT_MAX, DATAGRAM_MIN, ENCRYPTION_OVERHEAD, METADATA_MAX, PLAINTEXT_MIN, REPORT_MAX,
     };
     use super::super::samples::{self, id, known_versions_for_ids, record_batch_message};
     use super::*;
@@ -519,7 +519,7 @@ mod tests {
         let message = Message::Handover { bits: 48, urgency: Urgency::Urgent, records };
         let plaintexts = encode(&message, PLAINTEXT_MIN);
         assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
-        let encrypted_len = plaintexts[0].len() + SEAL_OVERHEAD;
+        let encrypted_len = plaintexts[0].len() + ENCRYPTION_OVERHEAD;
         assert!(encrypted_len <= ANNOUNCEMENT_MAX && ANNOUNCEMENT_MAX < DATAGRAM_MIN, "{encrypted_len} bytes");
     }
 

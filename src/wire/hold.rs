@@ -12,26 +12,26 @@ pub(super) fn write(out: &mut Writer, hold: &HoldReservationRequest) {
     out.uint(hold.request);
     out.uint(hold.acceptable_gpus);
     out.uint(hold.count);
-    out.uint(hold.running_on);
+    out.uint(hold.active_gpu_mask);
     out.uint(hold.age_seconds);
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
-    let hold = read_for_job(reader)?;
-    if hold.running_on < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
+    let hold = read_allowing_job_slot(reader)?;
+    if hold.active_gpu_mask < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
 }
 
 /// Also accepts the job slot, on which a job without GPUs runs.
-pub(super) fn read_for_job(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
+pub(super) fn read_allowing_job_slot(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
     let hold = HoldReservationRequest {
         host: reader.id()?,
         request: reader.uint()?,
         acceptable_gpus: reader.uint()?,
         count: reader.uint()?,
-        running_on: reader.uint()?,
+        active_gpu_mask: reader.uint()?,
         age_seconds: reader.uint()?,
     };
-    if hold.acceptable_gpus < Claim::JOB_SLOT && hold.running_on <= Claim::JOB_SLOT {
+    if hold.acceptable_gpus < Claim::JOB_SLOT && hold.active_gpu_mask <= Claim::JOB_SLOT {
         Ok(hold)
     } else {
         Err(CborError::OutOfRange)
@@ -41,7 +41,7 @@ pub(super) fn read_for_job(reader: &mut Reader<'_>) -> Result<HoldReservationReq
 pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
     let fields = match answer {
         HoldReservationAnswer::Held { devices, idle_seconds } => [0, devices, idle_seconds],
-        HoldReservationAnswer::Settling => [1, 0, 0],
+        HoldReservationAnswer::NotReady => [1, 0, 0],
         HoldReservationAnswer::Unavailable => [2, 0, 0],
         HoldReservationAnswer::WrongDaemon => [3, 0, 0],
     };
@@ -49,17 +49,17 @@ pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
 }
 
 pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
-    match read_answer_for_job(reader)? {
+    match read_answer_allowing_no_gpus(reader)? {
         HoldReservationAnswer::Held { devices: 0, .. } => Err(CborError::OutOfRange),
         answer => Ok(answer),
     }
 }
 
 /// Also accepts a reservation without GPUs.
-pub(super) fn read_answer_for_job(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
+pub(super) fn read_answer_allowing_no_gpus(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
     match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
         [0, devices @ 0..Claim::JOB_SLOT, idle_seconds] => Ok(HoldReservationAnswer::Held { devices, idle_seconds }),
-        [1, 0, 0] => Ok(HoldReservationAnswer::Settling),
+        [1, 0, 0] => Ok(HoldReservationAnswer::NotReady),
         [2, 0, 0] => Ok(HoldReservationAnswer::Unavailable),
         [3, 0, 0] => Ok(HoldReservationAnswer::WrongDaemon),
         _ => Err(CborError::OutOfRange),
@@ -97,7 +97,7 @@ mod tests {
             request: 2,
             acceptable_gpus: 7,
             count: 1,
-            running_on: 4,
+            active_gpu_mask: 4,
             age_seconds: 9,
         };
         for (request, body) in [
@@ -111,7 +111,7 @@ mod tests {
         }
         for (answer, body) in [
             (HoldReservationAnswer::Held { devices: 4, idle_seconds: 3 }, "85 01 10 00 04 03"),
-            (HoldReservationAnswer::Settling, "85 01 10 01 00 00"),
+            (HoldReservationAnswer::NotReady, "85 01 10 01 00 00"),
             (HoldReservationAnswer::Unavailable, "85 01 10 02 00 00"),
             (HoldReservationAnswer::WrongDaemon, "85 01 10 03 00 00"),
         ] {
@@ -120,7 +120,7 @@ mod tests {
         }
         assert!(
             decode_request(
-                &encode_request(&Request::Hold(HoldReservationRequest { running_on: 1 << 16, ..hold }))[4..]
+                &encode_request(&Request::Hold(HoldReservationRequest { active_gpu_mask: 1 << 16, ..hold }))[4..]
             )
             .is_err()
         );

@@ -4,8 +4,8 @@ use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::is_unprintable;
 use crate::model::job::{JobId, Resources, WaitReason, is_valid_label};
 use crate::model::job_list::{
-    CHUNK_BYTES_MAX, Chunk, ChunkRequest, HostJobs, JobScope, JobTraits, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX,
-    Viewer,
+    CHUNK_BYTES_MAX, Chunk, ChunkRequest, HostJobs, JobGroupAttributes, JobScope, ListedJob, ListedUser,
+    SNAPSHOT_JOBS_MAX, Viewer,
 };
 
 pub(super) const REQUEST_FIELD_COUNT: usize = 4;
@@ -86,7 +86,7 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
     out.array_header(snapshot.groups.len());
     for (traits, jobs) in &snapshot.groups {
         out.array_header(11);
-        write_traits(&mut out, traits);
+        write_job_attributes(&mut out, traits);
         out.array_header(jobs.len());
         for job in jobs {
             out.array_header(3);
@@ -103,13 +103,14 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
 pub fn decode_snapshot(bytes: &[u8]) -> Option<HostJobs> {
     let mut reader = Reader::new(bytes);
     let snapshot = reader.extensible_array(7, read_snapshot).ok()?;
-    let has_user = |traits: &JobTraits| traits.user.is_none_or(|index| (index as usize) < snapshot.users.len());
+    let has_user =
+        |traits: &JobGroupAttributes| traits.user.is_none_or(|index| (index as usize) < snapshot.users.len());
     (reader.is_empty() && snapshot.groups.iter().all(|(traits, _)| has_user(traits))).then_some(snapshot)
 }
 
 fn read_snapshot(reader: &mut Reader<'_>) -> Result<HostJobs, CborError> {
     let read_group = |reader: &mut Reader<'_>| {
-        let traits = read_traits(reader)?;
+        let traits = read_job_attributes(reader)?;
         Ok((traits, reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.extensible_array(3, read_job))?))
     };
     Ok(HostJobs {
@@ -131,7 +132,7 @@ fn read_user(reader: &mut Reader<'_>) -> Result<ListedUser, CborError> {
 }
 
 /// Ten fields.
-fn write_traits(out: &mut Writer, traits: &JobTraits) {
+fn write_job_attributes(out: &mut Writer, traits: &JobGroupAttributes) {
     out.optional_uint(traits.user);
     out.bool(traits.is_running);
     write_resources(out, traits.resources);
@@ -142,8 +143,8 @@ fn write_traits(out: &mut Writer, traits: &JobTraits) {
     out.optional_uint(traits.pid);
 }
 
-fn read_traits(reader: &mut Reader<'_>) -> Result<JobTraits, CborError> {
-    Ok(JobTraits {
+fn read_job_attributes(reader: &mut Reader<'_>) -> Result<JobGroupAttributes, CborError> {
+    Ok(JobGroupAttributes {
         user: reader.optional_uint()?,
         is_running: reader.bool()?,
         resources: read_resources(reader)?,
@@ -223,13 +224,13 @@ mod tests {
 
     fn snapshot(user: u32, name: &str, label: &str) -> HostJobs {
         let resources = Resources { gpus: 2, cpus: 300, memory_mib: 70_000 };
-        let traits = JobTraits {
+        let traits = JobGroupAttributes {
             user: Some(user),
             resources,
             host_count: 2,
             reason: Some(WaitReason::Gpus),
             pid: Some(7),
-            ..JobTraits::default()
+            ..JobGroupAttributes::default()
         };
         let job = ListedJob { id: JobId::from_random(u64::MAX), age_seconds: 9, label: label.to_owned() };
         HostJobs {

@@ -14,7 +14,7 @@ const WORDS_PER_HOST: usize = 7;
 const TTL_MAX: u64 = 10;
 
 /// The cores and KiB reported for a collector, chosen so that no client selects it.
-const MONITOR_ONLY_CORES_AND_KIB: (u32, u32) = (0, 1);
+const COLLECTOR_CORES_AND_KIB: (u32, u32) = (0, 1);
 
 /// Encodes the eligible hosts and the collectors. A host is omitted if its data is too old, its load or core count is
 /// unknown, or it has no IPv4 address.
@@ -36,7 +36,7 @@ fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; WORDS_PER_HOST 
     let intervals = host.age_hundredths / u64::from(interval_hundredths.max(1));
     let ttl = TTL_MAX.saturating_sub(intervals).max(1) as u32;
     let (cores, memory) = match host.collector {
-        true => MONITOR_ONLY_CORES_AND_KIB,
+        true => COLLECTOR_CORES_AND_KIB,
         false => (host.cores?, host.memory_available_mib.unwrap_or(0).saturating_mul(1024)),
     };
     let load = host.load1_hundredths.map(|load| load.saturating_mul(10));

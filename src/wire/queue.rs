@@ -50,7 +50,7 @@ pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
             write_job_request(out, job);
             out.uint(status.submitted_unix_micros);
             claim::write_reason(out, status.reason);
-            out.bool(status.is_stuck);
+            out.bool(status.is_avoiding_hosts);
         }),
         QueueRequest::Claim(host, job_claim, job, intent) => frame(8, request::CLAIM_FOR_JOB, |out| {
             out.id(*host);
@@ -84,7 +84,7 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
             let status = WaitStatus {
                 submitted_unix_micros: reader.uint()?,
                 reason: claim::read_reason(reader)?,
-                is_stuck: reader.bool()?,
+                is_avoiding_hosts: reader.bool()?,
             };
             Ok(QueueRequest::Wait(token, job, status))
         }),
@@ -97,7 +97,7 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
             ))
         }),
         request::HOLD_JOB => fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1, |reader| {
-            Ok(QueueRequest::Hold(hold::read_for_job(reader)?, read_held_job(reader)?))
+            Ok(QueueRequest::Hold(hold::read_allowing_job_slot(reader)?, read_held_job(reader)?))
         }),
         kind => Err(FrameError::UnknownKind(kind)),
     }
@@ -135,7 +135,7 @@ pub(super) fn decode_reply(kind: u64, fields: FrameFieldReader<'_>) -> Result<Qu
             Ok(QueueReply::Claimed(claim::read_answer(reader)?, claim::read_answer_details(reader)?))
         }),
         reply::JOB_HELD => fields.read(hold::ANSWER_FIELD_COUNT + 1, |reader| {
-            Ok(QueueReply::Held(hold::read_answer_for_job(reader)?, reader.optional_uint()?))
+            Ok(QueueReply::Held(hold::read_answer_allowing_no_gpus(reader)?, reader.optional_uint()?))
         }),
         reply::RESERVED_GPUS => fields.read(1, Reader::uint).map(QueueReply::ReservedGpus),
         reply::QUEUE_FULL => fields.read(1, Reader::uint).map(QueueReply::Full),

@@ -118,19 +118,19 @@ pub enum MetadataError {
 pub fn check_metadata(metadata: &HostMetadata) -> Result<usize, MetadataError> {
     let signed = OriginProof { key: [0; 32], base: u32::MAX, anchor: [0; 7], signature: [0; 64] };
     let session = SessionId::from_public_key(&signed.key);
-    let mut largest =
+    let mut largest_metadata =
         HostMetadata { version: Version::MAX, session, signed: Some(Box::new(signed)), ..metadata.clone() };
-    largest.endpoint.salt = u32::MAX;
-    largest.id = largest.endpoint.id();
+    largest_metadata.endpoint.salt = u32::MAX;
+    largest_metadata.id = largest_metadata.endpoint.id();
     let mut content = Writer::default();
-    content.id(largest.id);
-    let body = write_metadata(&mut content, &largest);
+    content.id(largest_metadata.id);
+    let body = write_metadata(&mut content, &largest_metadata);
     let len = content.len() + body.0.len() + METADATA_GROWTH_MAX;
     if len > METADATA_MAX {
         return Err(MetadataError::TooLong(len));
     }
     let mut list = Writer::default();
-    write(&mut list, &Aged { age: Age::default(), value: Record::Card(Box::new(largest)) });
+    write(&mut list, &Aged { age: Age::default(), value: Record::Card(Box::new(largest_metadata)) });
     read(&mut Reader::new(list.as_bytes())).map(|_| METADATA_MAX - len).map_err(|_| MetadataError::OutOfRange)
 }
 
@@ -157,8 +157,8 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
             let incarnation = if link.is_none() { content.uint()? } else { 0 };
             let version = Version { incarnation, sequence: content.uint()? };
             // The flag is omitted unless it is set.
-            let refuses_work = content.is_bool();
-            if refuses_work && !content.bool()? {
+            let is_unavailable = content.is_bool();
+            if is_unavailable && !content.bool()? {
                 return Err(CborError::Malformed);
             }
             let metadata_sequence = content.uint()?;
@@ -166,7 +166,7 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
                 id,
                 version,
                 card: metadata_sequence,
-                not_offered: refuses_work,
+                not_offered: is_unavailable,
                 link,
                 quick: read_body(content)?,
             })
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn report_takes_24_bytes_idle_and_27_busy() {
+    fn report_encodes_to_24_bytes_when_idle_and_27_under_load() {
         let mut report = samples::report();
         assert_eq!(encoded(1_300, Record::Report(report.clone())).len(), 24);
         report.quick = Load { load1_hundredths: Some(1_600), memory_available_mib: Some(31_000) }.into();

@@ -246,7 +246,7 @@ pub fn records() -> impl Strategy<Value = Record> {
     let link = any::<([u8; 7], [u8; 2])>().prop_map(|(link, mac)| ChainLink { link, mac });
     let body = prop_oneof![3 => arbitrary_load().prop_map(Body::from), 1 => arbitrary_body(BODY_BYTES_MAX)];
     let report = (ids(), versions(), arbitrary_u32(), any::<bool>(), prop::option::of(link), body).prop_map(
-        |(id, mut version, metadata_sequence, refuses_work, link, body)| {
+        |(id, mut version, metadata_sequence, is_unavailable, link, body)| {
             if link.is_some() {
                 version.incarnation = 0;
             }
@@ -254,7 +254,7 @@ pub fn records() -> impl Strategy<Value = Record> {
                 id,
                 version,
                 card: metadata_sequence,
-                not_offered: refuses_work,
+                not_offered: is_unavailable,
                 link,
                 quick: body,
             })
@@ -363,7 +363,7 @@ fn arbitrary_host_view() -> impl Strategy<Value = HostView> {
     let state = prop::sample::select(states.to_vec());
     let host_data = (metadata_records(), arbitrary_metadata_facts(), arbitrary_load(), any::<bool>(), optional_facts());
     (host_data, state, arbitrary_u64(), arbitrary_u32()).prop_map(
-        |((metadata, facts, load, refuses_work, optional), state, age_hundredths, pending_hundredths)| HostView {
+        |((metadata, facts, load, is_unavailable, optional), state, age_hundredths, pending_hundredths)| HostView {
             id: metadata.id,
             name: metadata.name,
             address: metadata.endpoint.address,
@@ -380,7 +380,7 @@ fn arbitrary_host_view() -> impl Strategy<Value = HostView> {
             collector: metadata.collector,
             labels: facts.labels,
             software: facts.software,
-            not_offered: refuses_work,
+            not_offered: is_unavailable,
             further: optional,
         },
     )

@@ -4,7 +4,7 @@
 use crate::model::{BlockedOperation, HostState, HostView, LABELS_MAX, NETWORK_ADDRESSES_MAX, OptionalFacts};
 
 use super::client::HostTable;
-use super::limits::{BLOCKED_DESCRIPTION_MAX, BLOCKED_OPERATIONS_MAX, HOSTS_MAX, OPTIONAL_FACTS_MAX};
+use super::limits::{BLOCKED_DESCRIPTION_LEN_MAX, BLOCKED_OPERATIONS_MAX, HOSTS_MAX, OPTIONAL_FACTS_MAX};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
 
@@ -58,7 +58,7 @@ fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
     out.array_header(operations.len());
     for operation in operations {
         out.array_header(BLOCKED_OPERATION_FIELD_COUNT);
-        out.plain_text(&operation.what, BLOCKED_DESCRIPTION_MAX);
+        out.plain_text(&operation.what, BLOCKED_DESCRIPTION_LEN_MAX);
         out.uint(operation.since_hundredths);
     }
 }
@@ -66,7 +66,7 @@ fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
 fn read_blocked_operations(reader: &mut Reader<'_>) -> Result<Vec<BlockedOperation>, CborError> {
     let read = |reader: &mut Reader<'_>| {
         Ok(BlockedOperation {
-            what: reader.plain_text(BLOCKED_DESCRIPTION_MAX)?.to_owned(),
+            what: reader.plain_text(BLOCKED_DESCRIPTION_LEN_MAX)?.to_owned(),
             since_hundredths: reader.uint()?,
         })
     };

@@ -11,7 +11,7 @@ fn check_rows(fleet: &mut Fleet, duration: f64, case: &str) {
     let end = fleet.elapsed() + seconds(duration);
     while fleet.elapsed() < end {
         fleet.run(seconds(0.02));
-        let incorrect = fleet.find_row_age_or_origin_errors(seconds(0.005));
+        let incorrect = fleet.find_sample_mismatches(seconds(0.005));
         assert!(incorrect.is_empty(), "{case}, after {:?}: {incorrect:?}", fleet.elapsed());
     }
 }

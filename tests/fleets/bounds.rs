@@ -124,7 +124,8 @@ fn session_renewal_is_rate_limited_under_attack() {
     }
     sessions.dedup();
     assert!((4..=13).contains(&sessions.len()), "{} sessions in a minute", sessions.len());
-    let notifications = fleet.rejected_datagram_counts().get(&RejectReason::Overtaken).copied().unwrap_or_default();
+    let notifications =
+        fleet.rejected_datagram_counts().get(&RejectReason::SessionUsedElsewhere).copied().unwrap_or_default();
     assert!(notifications >= 10, "notified {notifications} times");
 }
 
@@ -143,7 +144,7 @@ fn replayed_datagrams_cause_no_session_renewal() {
     }
     fleet.run(seconds(10.0));
     assert!((0..10).all(|host| fleet.member(host).unwrap().session == before[host]));
-    assert_eq!(fleet.rejected_datagram_counts().get(&RejectReason::Overtaken), None);
+    assert_eq!(fleet.rejected_datagram_counts().get(&RejectReason::SessionUsedElsewhere), None);
     fleet.assert_converged();
 }
 
@@ -199,8 +200,9 @@ fn check_forged_metadata(
     let case = format!("{label}, T = {interval} s");
     fleet.run(seconds(2.0));
     assert!(all_metadata_is_genuine(&fleet), "{case}: after 2 s");
-    let decrypt_failures =
-        |fleet: &Fleet| fleet.rejected_datagram_counts().get(&RejectReason::DoesNotOpen).copied().unwrap_or_default();
+    let decrypt_failures = |fleet: &Fleet| {
+        fleet.rejected_datagram_counts().get(&RejectReason::DecryptionFailed).copied().unwrap_or_default()
+    };
     let before = decrypt_failures(&fleet);
     let survey = fleet.survey(seconds(60.0), seconds(1.0));
     assert_eq!((survey.unavailable_pair_count, survey.dead_pair_count), (0, 0), "{case}");

@@ -92,7 +92,7 @@ impl Lab {
                     let port = if transmit.source == TransmitSource::NextPort { PORT + 1 } else { PORT };
                     transmit.datagrams.into_iter().for_each(|datagram| self.send(host, port, transmit.to, datagram));
                 }
-                IoAction::Measure => {
+                IoAction::SampleMetrics => {
                     let load = Load { load1_hundredths: Some(25), memory_available_mib: Some(1_000) };
                     let facts = HostFacts { load, cores: Some(4), ..HostFacts::default() };
                     self.hosts[host].member.publish_metrics(self.now, &facts);

@@ -87,6 +87,6 @@ fn hosts_forged_by_one_peer_never_become_available() {
 }
 
 #[test]
-fn few_hosts_forged_by_colluding_peers_become_available() {
+fn colluding_peers_can_add_only_few_forged_hosts() {
     check_attack(30, &[7, 8, 9], 12);
 }

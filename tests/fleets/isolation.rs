@@ -54,7 +54,7 @@ fn host_is_excluded_while_inbound_traffic_is_blocked() {
 }
 
 #[test]
-fn isolated_host_is_excluded_in_30_seconds_at_any_interval() {
+fn isolated_host_is_excluded_within_30s_at_any_report_interval() {
     for interval in [0.5, 1.0, 1.7, 2.0, 5.0, 300.0] {
         check_exclusion(converged_fleet(72, 5, interval, 0), 29.0, 60.0);
     }
@@ -91,7 +91,7 @@ fn peers_report_isolation_as_the_exclusion_reason() {
 }
 
 #[test]
-fn isolation_is_a_problem_only_for_peers() {
+fn isolation_warning_appears_on_peers_but_not_locally() {
     let mut fleet = converged_fleet(74, 3, DEFAULT_INTERVAL, 0);
     fleet.drop_inbound(0).run(seconds(12.0));
     let sees_problem = |observer: usize| {
@@ -168,7 +168,7 @@ fn survivors_of_mass_failure_stay_eligible() {
 }
 
 #[test]
-fn end_of_isolation_arrives_without_relays() {
+fn cleared_isolation_flag_propagates_without_relays() {
     let mut fleet = fleet_after_mass_failure(2);
     let has_outdated_mark = |fleet: &Fleet, observer: usize, peer: usize| {
         !fleet.membership_summary(peer).unwrap().isolated

@@ -163,7 +163,7 @@ impl CheckedFleet {
     /// Checks the invariants.
     fn check_invariants(&mut self, unaffected: Option<&[usize]>) -> Result<(), String> {
         let (now, fleet) = (self.fleet.elapsed(), &self.fleet);
-        let incorrect = fleet.find_row_age_or_origin_errors(seconds(TRANSIT_SECONDS));
+        let incorrect = fleet.find_sample_mismatches(seconds(TRANSIT_SECONDS));
         if let Some(row) = incorrect.first() {
             return Err(row.clone());
         }

@@ -126,7 +126,10 @@ fn count_rejects(fleet: &Fleet, predicate: impl Fn(RejectReason) -> bool) -> u64
 fn is_rate_limit(reason: RejectReason) -> bool {
     matches!(
         reason,
-        RejectReason::MemberBudget | RejectReason::StrangerBudget | RejectReason::HelloBudget | RejectReason::Crowded
+        RejectReason::MemberRateLimit
+            | RejectReason::NonMemberRateLimit
+            | RejectReason::HelloRateLimit
+            | RejectReason::SessionTableFull
     )
 }
 

@@ -47,7 +47,7 @@ fn script_writable_by_others_is_not_run() {
         let original_permissions = fs::metadata(changed_path).unwrap().permissions();
         fs::set_permissions(changed_path, Permissions::from_mode(mode)).unwrap();
         assert!(
-            matches!(run_script(&path), Err(ProgramError::Writable(writable_path)) if writable_path == *changed_path),
+            matches!(run_script(&path), Err(ProgramError::WritableByOthers(writable_path)) if writable_path == *changed_path),
             "{mode:o}"
         );
         fs::set_permissions(changed_path, original_permissions).unwrap();
@@ -55,10 +55,10 @@ fn script_writable_by_others_is_not_run() {
     // A script in a world-writable directory, and a symlink to it.
     let world_writable_dir = tempfile::tempdir_in("/tmp").unwrap();
     let untrusted_script = write_script(world_writable_dir.path(), "b", "echo b=1");
-    assert!(matches!(run_script(&untrusted_script), Err(ProgramError::Writable(_))));
+    assert!(matches!(run_script(&untrusted_script), Err(ProgramError::WritableByOthers(_))));
     let link = dir.path().join("link");
     std::os::unix::fs::symlink(&untrusted_script, &link).unwrap();
-    assert!(matches!(run_script(&link), Err(ProgramError::Writable(_))));
+    assert!(matches!(run_script(&link), Err(ProgramError::WritableByOthers(_))));
     assert!(!marker.exists());
     run_script(&path).unwrap();
     assert!(marker.exists());

@@ -138,7 +138,7 @@ fn run_in_namespaces(sandbox: &Sandbox, daemon: &FakeDaemon, script: &str) -> Op
 }
 
 #[test]
-fn launchers_reach_chosen_hosts_for_any_name() {
+fn mpi_launchers_reach_hosts_with_unusual_names() {
     let (sandbox, lab) = (Sandbox::new(), lab());
     let daemon = FakeDaemon::with_hosts(lab.clone());
     fs::write(sandbox.home.path().join("names"), etc_hosts(&lab)).unwrap();

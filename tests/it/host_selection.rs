@@ -69,7 +69,7 @@ fn ssh_destination_accepts_pool_name_after_at_sign() {
 }
 
 #[test]
-fn query_check_options_report_match_in_exit_code() {
+fn query_check_exit_code_shows_whether_host_matches() {
     let daemon = FakeDaemon::with_hosts(vec![host_with_load("here", 3.0, 8, 64)]);
     let query = |option: &str| {
         let outcome = run_against(&daemon, &format!("query {option}"));
@@ -163,7 +163,7 @@ fn writes_distributed_launcher_formats() {
 }
 
 #[test]
-fn gpu_slots_count_free_gpus_and_skip_other_hosts() {
+fn mpigen_writes_one_slot_per_free_gpu() {
     let gpu_host = HostView { load1_hundredths: Some(100), ..with_all_facts(host_with_load("gpus", 1.0, 8, 32)) };
     let free_gpus =
         run_against(&FakeDaemon::with_hosts(vec![gpu_host.clone()]), "query --fields gpus_free --output csv").stdout;

@@ -224,7 +224,7 @@ fn slot_count_uses_physical_cores_or_warns() {
 }
 
 #[test]
-fn ansible_inventory_keeps_empty_groups_omits_reserved_keys() {
+fn ansible_inventory_keeps_empty_groups_and_omits_reserved_keys() {
     let mut host = new_host();
     host.write(".config/peermon/peermon.toml", "[host]\nlabels = ['__ansible_unsafe=x', 'rack=3']\n");
     restart(&mut host);

@@ -123,7 +123,7 @@ fn manual_lists_every_metric() {
 
 /// The first version that logged problems wrote this file. It must stay readable, so do not regenerate it.
 #[test]
-fn saved_problem_events_stay_readable() {
+fn problem_events_saved_by_older_version_are_readable() {
     let bytes = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/history/problems.cbor")).unwrap();
     let file: ciborium::Value = ciborium::from_reader(&*bytes).unwrap();
     let (saved, now) = (file.as_map().unwrap()[1].1.as_bytes().unwrap(), Timestamp::from_micros(0));

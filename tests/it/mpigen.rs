@@ -126,7 +126,7 @@ fn option_q_writes_one_slot_per_core() {
 }
 
 #[test]
-fn option_x_counts_cpus_and_exact_option_drops_extra_slots() {
+fn option_x_counts_slots_and_exact_option_trims_last_host() {
     check_host_file("-n 20 -q -x", "node1 slots=16\nnode2 slots=8\n");
     check_host_file("-n 20 -q -x --exact", "node1 slots=16\nnode2 slots=4\n");
     check_host_file("-n 16 -q -x", "node1 slots=16\n");

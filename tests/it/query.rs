@@ -180,7 +180,7 @@ fn json_field_names_and_order_are_stable() {
     let later_fields = FIELDS.iter().skip_while(|field| field.name != "version").skip(1);
     let default_json = |field: &Field| match field.unit {
         _ if field.may_be_unknown => "null",
-        Unit::TextList | Unit::Devices => "[]",
+        Unit::TextList | Unit::GpuList => "[]",
         Unit::Text => "\"\"",
         Unit::Flag => "false",
         _ => "{}",

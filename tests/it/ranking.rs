@@ -71,14 +71,14 @@ fn cpu_cost_is_load_plus_pending_per_core() {
 }
 
 #[test]
-fn ties_are_measured_from_cheapest_unranked_host() {
+fn tie_tolerance_is_relative_to_cheapest_remaining_host() {
     // 0.00, 0.08, 0.16 with delta 0.1: when a is taken, b and c are within 0.1 of each other.
     let hosts = [host_with_load("a", 0.0, 1, 8), host_with_load("b", 0.08, 1, 8), host_with_load("c", 0.16, 1, 8)];
     check_orders(&hosts, CPU, &["abc", "acb", "bac"]);
 }
 
 #[test]
-fn memory_policy_ties_within_one_gib() {
+fn memory_policy_treats_hosts_within_one_gib_as_tied() {
     // 16 and 15 GiB are equal within 1 GiB; 13 is not.
     check_orders(
         &[host_with_load("a", 9.0, 1, 16), host_with_load("b", 0.0, 9, 15), host_with_load("c", 0.0, 9, 13)],
@@ -223,7 +223,7 @@ fn excluded_hosts_are_listed_with_reasons() {
     assert_eq!(ranking.eligible.iter().map(|ranked| ranked.host.name.as_str()).collect::<Vec<_>>(), ["good"]);
     let exclusions: Vec<_> =
         ranking.excluded.iter().map(|(host, reason)| (host.name.as_str(), reason.clone())).collect();
-    let excluded_by = |pattern: &str| ExclusionReason::ByPattern(pattern.to_owned());
+    let excluded_by = |pattern: &str| ExclusionReason::ExcludedByPattern(pattern.to_owned());
     assert_eq!(
         exclusions,
         [
@@ -322,7 +322,7 @@ proptest! {
     }
 
     #[test]
-    fn rank_order_deviates_from_cost_by_at_most_delta(
+    fn ranking_follows_cost_within_tie_tolerance(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
         let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed);
@@ -361,7 +361,7 @@ fn check_pattern(pattern_text: &str, name: &str, expected: bool) {
 }
 
 #[test]
-fn exclude_pattern_ignores_domain_if_a_name_is_short() {
+fn exclude_pattern_ignores_domain_if_either_name_is_unqualified() {
     check_pattern("node1", "node1", true);
     check_pattern("node1.cs.example.edu", "node1", true);
     check_pattern("node1", "node1.cs.example.edu", true);

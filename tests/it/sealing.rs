@@ -151,18 +151,22 @@ fn unsolicited_or_stale_handshake_reply_is_rejected() {
     let (mut a, mut b, c) = (Host::new(1, 0xa), Host::new(2, 0xb), Host::new(3, 0xc));
     let hello = a.hello_to(&b.member);
     let welcome = b.reply_to_hello(&a.member, &hello);
-    assert_eq!(a.receive(&c.member, &welcome), Err(RejectReason::Unasked), "another address");
+    assert_eq!(a.receive(&c.member, &welcome), Err(RejectReason::UnsolicitedWelcome), "another address");
     assert!(a.receive(&b.member, &welcome).is_ok());
-    assert_eq!(a.receive(&b.member, &welcome), Err(RejectReason::Unasked), "twice");
+    assert_eq!(a.receive(&b.member, &welcome), Err(RejectReason::UnsolicitedWelcome), "twice");
     a.hello_to(&b.member);
-    assert_eq!(a.receive(&b.member, &welcome), Err(RejectReason::Unasked), "the welcome to an earlier hello");
+    assert_eq!(
+        a.receive(&b.member, &welcome),
+        Err(RejectReason::UnsolicitedWelcome),
+        "the welcome to an earlier hello"
+    );
 
     let hello = a.hello_to(&b.member);
     let welcome = b.reply_to_hello(&a.member, &hello);
     let after_timeout = NOW.after(Duration::from_secs(6));
     assert_eq!(
         a.session.decrypt_incoming(after_timeout, b.member.address, &welcome),
-        Err(RejectReason::Unasked),
+        Err(RejectReason::UnsolicitedWelcome),
         "long after"
     );
 }
@@ -208,12 +212,12 @@ fn datagram_is_bound_to_receiver_session_network_and_key() {
         assert_eq!(other_receiver.receive(&a.member, &data), Err(data_reason));
         assert_eq!(other_receiver.receive(&a.member, &hello).err(), hello_reason);
     };
-    check(Host::new(3, 0xc), RejectReason::DoesNotOpen, None);
-    check(Host::new(2, 0xbb), RejectReason::DoesNotOpen, None);
+    check(Host::new(3, 0xc), RejectReason::DecryptionFailed, None);
+    check(Host::new(2, 0xbb), RejectReason::DecryptionFailed, None);
     check(
         Host::in_network("lob", test_keyring(&[1]), 2, 0xb),
-        RejectReason::DoesNotOpen,
-        Some(RejectReason::DoesNotOpen),
+        RejectReason::DecryptionFailed,
+        Some(RejectReason::DecryptionFailed),
     );
     check(
         Host::in_network("lab", test_keyring(&[2]), 2, 0xb),
@@ -261,21 +265,21 @@ fn first_failed_check_determines_reject_reason() {
     let zero_session = [&datagram[..4], &[0; 8], &datagram[12..]].concat();
     let oversized = [&datagram[..], &[0; 1_400]].concat();
     let cases = [
-        (with_byte(0, b'G'), RejectReason::NotOurs),
+        (with_byte(0, b'G'), RejectReason::NotPeermon),
         (with_byte(1, 3), RejectReason::NewerVersion),
         (with_byte(1, 1), RejectReason::OlderVersion),
-        (with_byte(1, 0), RejectReason::NotOurs),
-        (with_byte(1, 200), RejectReason::NotOurs),
-        (with_byte(2, 0), RejectReason::NotOurs),
-        (with_byte(2, 4), RejectReason::NotOurs),
-        (zero_session, RejectReason::NotOurs),
-        (datagram[..31].to_vec(), RejectReason::NotOurs),
-        (oversized, RejectReason::NotOurs),
-        (Vec::new(), RejectReason::NotOurs),
+        (with_byte(1, 0), RejectReason::NotPeermon),
+        (with_byte(1, 200), RejectReason::NotPeermon),
+        (with_byte(2, 0), RejectReason::NotPeermon),
+        (with_byte(2, 4), RejectReason::NotPeermon),
+        (zero_session, RejectReason::NotPeermon),
+        (datagram[..31].to_vec(), RejectReason::NotPeermon),
+        (oversized, RejectReason::NotPeermon),
+        (Vec::new(), RejectReason::NotPeermon),
         (with_byte(3, datagram[3] ^ 1), RejectReason::UnknownKey),
         (receivers_own_session, RejectReason::OwnSession),
-        (with_byte(20, !datagram[20]), RejectReason::DoesNotOpen),
-        (datagram[..32].to_vec(), RejectReason::DoesNotOpen),
+        (with_byte(20, !datagram[20]), RejectReason::DecryptionFailed),
+        (datagram[..32].to_vec(), RejectReason::DecryptionFailed),
     ];
     for (changed, reason) in &cases {
         assert_eq!(b.receive(&a.member, changed), Err(*reason), "{changed:02x?}");

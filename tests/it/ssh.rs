@@ -194,7 +194,7 @@ fn connection_records_pending_job_unless_disabled() {
 }
 
 #[test]
-fn refusing_host_is_reported_and_skipped() {
+fn host_with_closed_ssh_port_is_reported_and_skipped() {
     let listener = TcpListener::bind("127.0.0.2:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(lab()), port, &[]);
@@ -293,7 +293,7 @@ fn run_with_untrusted_host(settings: &str, ssh_config: &str, arguments: &[&str])
 }
 
 #[test]
-fn host_outside_ssh_names_setting_is_reported_and_skipped() {
+fn host_not_in_ssh_allowlist_is_reported_and_skipped() {
     let allowed_names = "[ssh]\nnames = [\"node*\", \"*.lab.test\"]\n";
     let outcome = run_with_untrusted_host(allowed_names, "port 22", &["--no-probe"]);
     assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
@@ -421,7 +421,7 @@ fn ssh_program_is_read_from_settings() {
 }
 
 #[test]
-fn missing_daemon_exits_125_or_3_when_listing() {
+fn missing_daemon_exits_125_for_login_and_3_for_listing() {
     let sandbox = Sandbox::new();
     let outcome: Outcome = smarter_ssh_command(&sandbox).output().unwrap().into();
     check_failure(&outcome, 125, "no daemon answers", "daemon is running");
@@ -439,7 +439,7 @@ fn no_eligible_host_error_lists_reasons() {
 }
 
 #[test]
-fn every_refusing_host_is_reported() {
+fn error_lists_every_host_that_refused_connection() {
     let port = free_port();
     let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(lab()), port, &[]);
     let lines: Vec<&str> = outcome.stderr.lines().collect();

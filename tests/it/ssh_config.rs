@@ -269,7 +269,7 @@ fn alias_respects_ssh_names_setting() {
 }
 
 #[test]
-fn connection_records_one_placement() {
+fn alias_connection_records_exactly_one_pending_job() {
     let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
     // With CanonicalizeHostname, ssh reads its configuration twice. The port is closed.
     let row = HostView { address: [127, 0, 0, 1].into(), ..host_with_load("idle", 0.0, 8, 64) };
@@ -377,7 +377,7 @@ print('lab' if subprocess.run(command, shell=True).returncode else 'picked')"#,
 ];
 
 #[test]
-fn third_party_ssh_config_parsers_see_literal_alias() {
+fn third_party_ssh_config_parsers_do_not_trigger_host_selection() {
     let home = Home::with_config(b"Host *\n    User ada\n");
     home.run_ssh_config("install --no-probe");
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);

@@ -89,7 +89,7 @@ fn status_command_groups_hosts_by_state() {
 }
 
 #[test]
-fn drain_command_rejects_arguments_mistaken_for_reason() {
+fn drain_command_rejects_ambiguous_or_invalid_arguments() {
     for (arguments, message, hint) in [
         ("node1,node2", "reason is required", "--reason"),
         ("'node[1-3]'", "reason is required", "--reason"),

@@ -176,7 +176,7 @@ fn read_only_prefix_is_reported() {
 }
 
 #[test]
-fn non_root_install_suggests_sudo_or_user() {
+fn non_root_install_suggests_sudo_or_user_flag() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     let install_as_nobody = format!(
         "setpriv --reuid=65534 --regid=65534 --clear-groups env PEERMON_BINARY=/mnt/peermon dash '{SOURCE}/install.sh'"

@@ -80,7 +80,7 @@ fn system_install_starts_daemon_and_prints_next_steps() {
 }
 
 #[test]
-fn usr_bin_links_survive_upgrade_until_uninstall() {
+fn usr_bin_links_survive_upgrade_but_not_uninstall() {
     let Some(machine) = fresh_machine() else { return };
     let before = machine.list_files("/usr/bin");
     machine.stdout_of("echo mine >/usr/bin/autoMPIgen");

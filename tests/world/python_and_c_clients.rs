@@ -60,7 +60,7 @@ print(names(lib.choose(1, policy='random', seed=1)) == names(lib.choose(1, polic
 }
 
 #[test]
-fn python_exceptions_carry_query_error_and_hint() {
+fn python_exceptions_include_exit_code_message_and_hint() {
     let code = "
 def why(ask):
     try:
@@ -88,7 +88,7 @@ PeermonNotFound 127 cannot run /nowhere True
 }
 
 #[test]
-fn python_watch_and_template_work_with_real_daemons() {
+fn python_watch_method_and_example_client_query_real_daemons() {
     let demo = Demo::start(4);
     let socket = demo.socket().to_str().unwrap().to_owned();
     let daemon_env = [("PEERMON_SOCKET", socket.as_str())];

@@ -77,7 +77,7 @@ fn user_install_is_importable() {
 }
 
 #[test]
-fn library_is_skipped_on_conflict_or_without_python() {
+fn installer_skips_library_on_file_conflict_or_missing_python() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     if !has_python(&machine) {
         return;

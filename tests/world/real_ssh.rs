@@ -273,7 +273,7 @@ fn concurrent_alias_logins_verify_each_host_key() {
 }
 
 #[test]
-fn sshd_sees_no_connection_without_a_login() {
+fn every_connection_to_sshd_completes_a_login() {
     let Some(lab) = Lab::new() else { return };
     lab.stop_sshd(1);
     lab.stdout_of("peermon ssh-config install --exclude node1");

@@ -95,7 +95,7 @@ fn release_needs_matching_versions_and_passed_tests() {
 }
 
 #[test]
-fn release_verifies_installs_upgrades_and_downgrades() {
+fn signed_release_can_be_installed_upgraded_and_downgraded() {
     let Some(executable) = portable::shipped_executable(GLIBC) else { return };
     let Some(source) = ReleaseSource::new() else { return };
     let Some(machine) = Machine::new_for_admin("ada") else { return };

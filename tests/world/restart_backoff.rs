@@ -7,7 +7,7 @@ const WAIT_FOR_DAEMON: &str = "for try in $(seq 100); do /case/peermon query --h
     /case/peermon query --health && echo it serves\n";
 
 #[test]
-fn failed_daemon_starts_back_off_and_recover() {
+fn systemd_restarts_failing_daemon_with_backoff() {
     // Without backoff there would be about fifteen starts, and systemd's default limit would give up after the sixth.
     let script = format!(
         "sleep 10; systemctl show peermon -p NRestarts -p ActiveState; : >/etc/peermon/peermon.toml\n\

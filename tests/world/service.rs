@@ -380,7 +380,7 @@ fn settings_errors_never_stop_running_daemon() {
 }
 
 #[test]
-fn units_always_restart_and_dns_exit_code_4_is_success() {
+fn units_have_expected_restart_and_exit_status_settings() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
     for unit in ["peermon.service", "user/peermon.service"] {
         let settings = unit_settings(&dir.join(unit));

@@ -305,7 +305,7 @@ fn expired_hosts_stay_listed() {
 }
 
 #[test]
-fn expired_host_name_is_not_taken_as_drain_reason() {
+fn name_of_expired_host_is_not_parsed_as_drain_reason() {
     let (code, text) = run(&example::lab(12), "drain node9");
     assert!(code == 2 && text.contains("a reason is required to drain 'node9'"), "{text}");
 }
@@ -341,7 +341,7 @@ fn top_options_limit_the_listed_hosts() {
 }
 
 #[test]
-fn gpu_rows_have_bars_and_are_filtered() {
+fn gpu_view_shows_utilization_bars_and_supports_filtering() {
     let daemon = example::lab(12);
     let Some(pane) = Pane::open(160, 30, &daemon.socket(), "--view gpus") else { return };
     let count = |lines: &[String], text: &str| lines.iter().filter(|line| line.contains(text)).count();
@@ -357,7 +357,7 @@ fn gpu_rows_have_bars_and_are_filtered() {
 }
 
 #[test]
-fn jobs_view_has_totals_scrolls_and_filters() {
+fn jobs_view_shows_totals_and_supports_scrolling_and_filtering() {
     let daemon = example::lab_with_jobs();
     let Some(pane) = Pane::open(70, 24, &daemon.socket(), "") else { return };
     let has_line =
@@ -386,7 +386,7 @@ fn jobs_view_has_totals_scrolls_and_filters() {
 }
 
 #[test]
-fn keys_switch_views_filter_and_scroll() {
+fn keyboard_controls_views_filtering_and_scrolling() {
     let daemon = example::lab(40);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
     pane.wait_for_screen("hosts", |lines| screen_contains(lines, "gpu1"));

@@ -22,7 +22,7 @@ pub(crate) enum HostError {
     /// The remote sh did not complete the script. Holds its stderr.
     Shell(String),
     /// Another program ran instead of sh. Holds its output.
-    ShellReplaced(String),
+    OtherProgramOutput(String),
     /// No executable matches the host's architecture, kernel or C library. `target_triple` names one that would.
     IncompatiblePlatform { remote: String, required: String, target_triple: Option<String> },
     /// The bootstrap script or the agent reported an error.
@@ -67,7 +67,7 @@ const FILE_SYSTEM_ERROR_HINTS: &[(&str, &str)] = &[
 /// Part of the message of nologin(8).
 const NOLOGIN_MESSAGE: &str = "account is currently not available";
 
-/// The hint for [`HostError::ShellReplaced`].
+/// The hint for [`HostError::OtherProgramOutput`].
 const SHELL_STARTUP_FILE_HINT: &str = "ssh <destination> echo ok must print ok: guard exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) with [ \
  -t 0 ]; a forced command (authorized_keys, ForceCommand) is not supported";
 
@@ -91,7 +91,11 @@ impl HostError {
         // If zsh replaced sh, its "zsh: command not found" refers to the script's first line.
         let lacks_sh =
             !output.contains(SCRIPT_FIRST_LINE) && MISSING_SH_MESSAGES.iter().any(|message| output.contains(message));
-        if lacks_sh || output.contains(NOLOGIN_MESSAGE) { Self::Shell(output) } else { Self::ShellReplaced(output) }
+        if lacks_sh || output.contains(NOLOGIN_MESSAGE) {
+            Self::Shell(output)
+        } else {
+            Self::OtherProgramOutput(output)
+        }
     }
 
     /// Whether ssh failed to reach the host.
@@ -100,7 +104,7 @@ impl HostError {
             Self::Ssh(_) | Self::Timeout(_) => true,
             Self::Spawn { .. }
             | Self::Shell(_)
-            | Self::ShellReplaced(_)
+            | Self::OtherProgramOutput(_)
             | Self::IncompatiblePlatform { .. }
             | Self::Failed { .. }
             | Self::BadReply(_) => false,
@@ -114,7 +118,7 @@ impl HostError {
             Self::Ssh(_)
             | Self::Timeout(_)
             | Self::Shell(_)
-            | Self::ShellReplaced(_)
+            | Self::OtherProgramOutput(_)
             | Self::IncompatiblePlatform { .. }
             | Self::Failed { .. }
             | Self::BadReply(_) => false,
@@ -128,7 +132,7 @@ impl HostError {
             Self::Ssh(output) => last_line(output),
             Self::Timeout(timeout) => format!("ssh timed out after {} s", timeout.as_secs()),
             Self::Shell(output) => format!("the remote shell did not run the setup script ({})", last_line(output)),
-            Self::ShellReplaced(output) => {
+            Self::OtherProgramOutput(output) => {
                 let prefix = "sh did not start; a shell startup file may be interfering";
                 match output.lines().map(str::trim).find(|line| !line.is_empty()) {
                     Some(line) => format!("{prefix} ({})", excerpt(line, EXCERPT_CHARS_MAX)),
@@ -173,7 +177,7 @@ impl HostError {
             }
             Self::Shell(output) if output.contains(NOLOGIN_MESSAGE) => "choose an account that can log in with -u USER",
             Self::Shell(_) => "the host needs a POSIX sh and dd; test with ssh <destination> sh -c true",
-            Self::ShellReplaced(_) => SHELL_STARTUP_FILE_HINT,
+            Self::OtherProgramOutput(_) => SHELL_STARTUP_FILE_HINT,
             Self::IncompatiblePlatform { target_triple: Some(triple), .. } => {
                 return format!("run packaging/build portable {triple} and put the result next to this executable");
             }
@@ -241,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn host_name_resembling_placeholder_is_kept_in_hint() {
+    fn ssh_hint_does_not_expand_placeholders_in_host_names() {
         let unknown = HostError::Ssh("Could not resolve hostname x".into());
         let denied = HostError::Ssh("Permission denied".into());
         for name in ["LABHOST3", "HOST", "DESTINATION", "ada@HOST", "DESTINATION@host", "host.destination"] {
@@ -265,7 +269,7 @@ mod tests {
         for error in [
             HostError::Ssh(output.clone()),
             HostError::Shell(output.clone()),
-            HostError::ShellReplaced(output.clone()),
+            HostError::OtherProgramOutput(output.clone()),
             HostError::IncompatiblePlatform {
                 remote: output.clone(),
                 required: "Linux x86_64".into(),

@@ -28,7 +28,7 @@ const PORTABLE_ARCHITECTURES: [&str; 2] = ["x86_64", "aarch64"];
 pub(crate) struct Executables {
     local_executable: Arc<Vec<u8>>,
     /// `uname -sm` of this machine.
-    system: String,
+    os_and_arch: String,
     /// The glibc minor version that this executable requires, if any.
     required_glibc_minor: Option<u32>,
     /// The portable builds that are both needed and available, by file name suffix.
@@ -42,10 +42,10 @@ impl Executables {
     pub fn for_hosts<'a>(hosts: impl Iterator<Item = &'a HostProfile>) -> Result<Self, Failure> {
         let local_executable = read_current_exe()?;
         let required_glibc_minor = find_required_glibc(&local_executable);
-        let (system, build_ids) = (local_platform()?, BTreeSet::from([build_id(&local_executable)]));
+        let (os_and_arch, build_ids) = (local_platform()?, BTreeSet::from([build_id(&local_executable)]));
         let mut executables = Self {
             local_executable: Arc::new(local_executable),
-            system,
+            os_and_arch,
             required_glibc_minor,
             portable_executables: BTreeMap::new(),
             build_ids,
@@ -97,11 +97,11 @@ impl Executables {
             return Ok(Arc::clone(executable));
         }
         let (remote, required) = match self.required_glibc_minor {
-            Some(required_minor) if host.os_and_architecture == self.system => {
+            Some(required_minor) if host.os_and_architecture == self.os_and_arch => {
                 let library = host.glibc_minor.map_or("no glibc".to_owned(), |minor| format!("glibc 2.{minor}"));
                 (format!("{} with {library}", host.os_and_architecture), format!("glibc 2.{required_minor} or newer"))
             }
-            Some(_) | None => (host.os_and_architecture.clone(), self.system.clone()),
+            Some(_) | None => (host.os_and_architecture.clone(), self.os_and_arch.clone()),
         };
         Err(HostError::IncompatiblePlatform {
             remote,
@@ -111,7 +111,7 @@ impl Executables {
     }
 
     fn local_executable_runs_on(&self, host: &HostProfile) -> bool {
-        host.os_and_architecture == self.system
+        host.os_and_architecture == self.os_and_arch
             && self
                 .required_glibc_minor
                 .is_none_or(|required_minor| host.glibc_minor.is_some_and(|host_minor| host_minor >= required_minor))
@@ -185,9 +185,10 @@ mod tests {
     use crate::admin::deploy::remote::RemoteReply;
 
     /// A host with the given platform.
-    fn host(system: &str, libc: &str) -> HostProfile {
-        let reply =
-            format!("peermon-net system {system}\npeermon-net uid 1\npeermon-net folder /f\npeermon-net libc {libc}\n");
+    fn host(os_and_arch: &str, libc: &str) -> HostProfile {
+        let reply = format!(
+            "peermon-net system {os_and_arch}\npeermon-net uid 1\npeermon-net folder /f\npeermon-net libc {libc}\n"
+        );
         HostProfile::from_reply(RemoteReply::parse(reply.as_bytes())).unwrap()
     }
 
@@ -196,7 +197,7 @@ mod tests {
         let suffixes = ["x86_64-linux-gnu", "x86_64-linux-musl"];
         Executables {
             local_executable: Arc::new(b"own".to_vec()),
-            system: "Linux x86_64".into(),
+            os_and_arch: "Linux x86_64".into(),
             required_glibc_minor: Some(34),
             portable_executables: suffixes
                 .map(|suffix| (suffix.to_owned(), Arc::new(suffix.as_bytes().to_vec())))
@@ -207,7 +208,7 @@ mod tests {
 
     #[test]
     fn older_or_differently_built_executable_is_replaced() {
-        for (system, version, contents, expected) in [
+        for (os_and_arch, version, contents, expected) in [
             ("Linux x86_64", None, None, true),
             ("Linux x86_64", Some("1.9.0"), None, true),
             ("Linux x86_64", Some(VERSION), None, true),
@@ -219,26 +220,26 @@ mod tests {
             ("Linux riscv64", Some(VERSION), Some("other"), false),
         ] {
             let (version, build) = (version.map(str::to_owned), contents.map(|text: &str| build_id(text.as_bytes())));
-            let host = HostProfile { version, build_id: build, ..host(system, "glibc 2.36") };
+            let host = HostProfile { version, build_id: build, ..host(os_and_arch, "glibc 2.36") };
             assert_eq!(executables().should_replace_executable_on(&host), expected, "{host:?}");
         }
     }
 
     #[track_caller]
-    fn assert_selection(system: &str, libc: &str, expected: Result<&str, (&str, &str)>) {
-        match (executables().select_for_host(&host(system, libc)), expected) {
+    fn assert_selection(os_and_arch: &str, libc: &str, expected: Result<&str, (&str, &str)>) {
+        match (executables().select_for_host(&host(os_and_arch, libc)), expected) {
             (Ok(executable), Ok(expected)) => assert_eq!(String::from_utf8_lossy(&executable), expected),
             (Err(error), Err((message, hint))) => {
                 assert_eq!(error.message(), message);
                 let actual_hint = error.hint(&"node1".parse().unwrap());
                 assert!(actual_hint.contains(hint), "{actual_hint}");
             }
-            (result, _) => panic!("{system} {libc}: {result:?}"),
+            (result, _) => panic!("{os_and_arch} {libc}: {result:?}"),
         }
     }
 
     #[test]
-    fn host_gets_compatible_executable_or_build_hint() {
+    fn executable_is_selected_by_host_architecture_and_libc() {
         assert_selection("Linux x86_64", "glibc 2.34", Ok("own"));
         assert_selection("Linux x86_64", "ldd (Debian GLIBC 2.36-9+deb12u10) 2.36", Ok("own"));
         assert_selection("Linux x86_64", "glibc 2.31", Ok("x86_64-linux-gnu"));

@@ -33,10 +33,10 @@ pub(crate) struct SshOptions {
 
 impl SshOptions {
     pub(super) fn transport(&self, network: &SavedNetwork) -> SshTransport {
-        let saved = || network.ssh_args.iter().map(OsString::from).collect();
+        let saved_ssh_args = || network.ssh_args.iter().map(OsString::from).collect();
         SshTransport {
             program: self.program.clone(),
-            args: if self.ssh_args.is_empty() { saved() } else { self.ssh_args.clone() },
+            args: if self.ssh_args.is_empty() { saved_ssh_args() } else { self.ssh_args.clone() },
             jobs: self.jobs.map_or(DEFAULT_PARALLEL_SSH_JOBS, |Count(jobs)| (jobs as usize).min(PARALLEL_SSH_JOBS_MAX)),
         }
     }

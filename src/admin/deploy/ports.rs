@@ -11,7 +11,7 @@ const PORT_BLOCK_COUNT: u32 = 7_000;
 
 /// The distance to the next candidate block after a conflict. It is large enough to skip the first choices of
 /// neighbouring user IDs.
-const PORT_BLOCKS_BETWEEN_ATTEMPTS: u32 = 997;
+const PORT_BLOCK_STRIDE: u32 = 997;
 
 /// Candidate blocks to try before giving up.
 const PORT_BLOCK_ATTEMPTS_MAX: u32 = 8;
@@ -69,8 +69,8 @@ impl Ports {
 
     /// Candidate block number `attempt` of user `uid`.
     fn candidate_port_block(uid: u32, attempt: u32) -> Self {
-        let gossip = FIRST_PORT
-            + (uid % PORT_BLOCK_COUNT + attempt * PORT_BLOCKS_BETWEEN_ATTEMPTS) % PORT_BLOCK_COUNT * PORTS_PER_BLOCK;
+        let gossip =
+            FIRST_PORT + (uid % PORT_BLOCK_COUNT + attempt * PORT_BLOCK_STRIDE) % PORT_BLOCK_COUNT * PORTS_PER_BLOCK;
         let port = |number: u32| number.to_string().parse().expect("all blocks are below 32768");
         Self { gossip: port(gossip), client: port(gossip + 2) }
     }
@@ -100,9 +100,9 @@ impl Ports {
 
     /// Requested ports are not checked here; the daemon reports a conflict itself.
     fn are_free_on(&self, profile: &HostProfile, requested: RequestedPorts) -> bool {
-        let gossip_is_free =
+        let are_gossip_ports_free =
             || [self.gossip.get(), self.gossip.next_port()].iter().all(|port| !profile.udp_ports_in_use.contains(port));
-        (requested.gossip.is_some() || gossip_is_free())
+        (requested.gossip.is_some() || are_gossip_ports_free())
             && (requested.client.is_some() || !profile.tcp_ports_in_use.contains(&self.client.get()))
     }
 }

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::config::values::Port;
 use crate::model::DaemonStatus;
 
@@ -104,7 +104,7 @@ pub(crate) struct StatusSummary {
 impl StatusSummary {
     /// Summarises a daemon on this host.
     pub fn new(status: DaemonStatus, share: Vec<String>) -> Self {
-        let is_unknown = |entry: &&String| !entry.parse().is_ok_and(|colleagues: Colleagues| colleagues.exist());
+        let is_unknown = |entry: &&String| !entry.parse().is_ok_and(|colleagues: UserOrGroup| colleagues.exists());
         Self {
             unknown_share: share.iter().filter(is_unknown).cloned().collect(),
             share,

@@ -84,7 +84,7 @@ pub(crate) struct SshTransport {
 pub(crate) struct RemoteRequest {
     request_json: String,
     /// Whether to collect the host profile too.
-    collect_profile: bool,
+    should_collect_profile: bool,
     executable: Arc<Vec<u8>>,
     timeout: Duration,
 }
@@ -100,12 +100,12 @@ impl RemoteRequest {
     /// A request that times out after `timeout`.
     pub fn new(request: &AgentRequest, timeout: Duration) -> Self {
         let request_json = serde_json::to_string(request).expect("strings, numbers and lists serialise");
-        Self { request_json, collect_profile: false, executable: Arc::default(), timeout }
+        Self { request_json, should_collect_profile: false, executable: Arc::default(), timeout }
     }
 
     /// Also collects the host profile and creates the data directory.
     pub fn with_profile_collection(self) -> Self {
-        Self { collect_profile: true, ..self }
+        Self { should_collect_profile: true, ..self }
     }
 
     /// Installs `executable` first.
@@ -115,9 +115,9 @@ impl RemoteRequest {
 
     /// The bootstrap script without comments and with the request filled in.
     fn script(&self) -> String {
-        let collect_profile = if self.collect_profile { "yes" } else { "no" };
+        let should_collect_profile = if self.should_collect_profile { "yes" } else { "no" };
         let mut text = format!(
-            "{SCRIPT_FIRST_LINE}\n{SCRIPT_GUARD_LINE}\nlooks={collect_profile}\nsize={}\n",
+            "{SCRIPT_FIRST_LINE}\n{SCRIPT_GUARD_LINE}\nlooks={should_collect_profile}\nsize={}\n",
             self.executable.len()
         );
         for line in
@@ -175,9 +175,9 @@ impl RemoteReply {
 
 /// The remote command: sh reads a script of `length` bytes, acknowledges it and runs it.
 fn remote_command(length: usize) -> String {
-    let matching_case_arm = format!("{SCRIPT_FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
+    let run_script_case_arm = format!("{SCRIPT_FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
     let first_line_check_script =
-        format!("{{ read -r first; case $first in {matching_case_arm} *) echo \"echo {REPLY_PREFIX}cut\";; esac; }}");
+        format!("{{ read -r first; case $first in {run_script_case_arm} *) echo \"echo {REPLY_PREFIX}cut\";; esac; }}");
     format!("sh -c 'eval \"$(dd ibs=1 obs=65536 count={length} 2>/dev/null | {first_line_check_script})\"'")
 }
 

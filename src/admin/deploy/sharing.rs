@@ -46,7 +46,7 @@ pub(crate) fn join(owner: &str, hosts: &[SshHost], ssh: &SshOptions, console: &C
     ));
     file.write(edit::set(&file.path, &file.text, &socket_setting(), &[socket.display().to_string()]))?;
     console.info(format_args!("your commands now use the network of {owner}"));
-    if let Some(variable) = settings.environment.daemon_variable() {
+    if let Some(variable) = settings.environment.daemon_env_var_name() {
         console.warn(format_args!("{variable} overrides this choice; unset it"));
     }
     if !hosts.is_empty() {
@@ -98,8 +98,9 @@ fn check_owner(owner: &str) -> Result<(), Failure> {
 /// Copies this executable to the place where `peermon net up` would put it, on the hosts that lack a current one.
 fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let hosts: Vec<SshHost> = hosts.iter().map(|host| host.clone().with_default_user(ssh.user.as_deref())).collect();
-    let (transport, look) = (ssh.transport(&SavedNetwork::default()), AgentRequest::Look { client_port: None });
-    let request = RemoteRequest::new(&look, REQUEST_TIMEOUT).with_profile_collection();
+    let (transport, inspect_request) =
+        (ssh.transport(&SavedNetwork::default()), AgentRequest::Look { client_port: None });
+    let request = RemoteRequest::new(&inspect_request, REQUEST_TIMEOUT).with_profile_collection();
     let mut failed: Vec<(&SshHost, HostError)> = Vec::new();
     let mut profiles = Vec::new();
     for (host, result) in send_to_all_hosts(&hosts, &request, &transport, "checking", console)? {
@@ -109,20 +110,21 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
         }
     }
     let executables = Executables::for_hosts(profiles.iter().map(|(_, profile)| profile))?;
-    let mut outdated: Vec<&(&SshHost, HostProfile)> = Vec::new();
+    let mut outdated_hosts: Vec<&(&SshHost, HostProfile)> = Vec::new();
     for entry @ (_, profile) in &profiles {
         let shares_home = |(_, other): &&(&SshHost, HostProfile)| {
             profile.shared_home_id.is_some() && other.shared_home_id == profile.shared_home_id
         };
-        if executables.should_replace_executable_on(profile) && !outdated.iter().any(shares_home) {
-            outdated.push(entry);
+        if executables.should_replace_executable_on(profile) && !outdated_hosts.iter().any(shares_home) {
+            outdated_hosts.push(entry);
         }
     }
-    let outcomes = parallel::map(&outdated, transport.jobs, (console, "copying"), |(host, profile)| {
-        let request = RemoteRequest::new(&look, START_TIMEOUT).with_executable(executables.select_for_host(profile)?);
+    let outcomes = parallel::map(&outdated_hosts, transport.jobs, (console, "copying"), |(host, profile)| {
+        let request =
+            RemoteRequest::new(&inspect_request, START_TIMEOUT).with_executable(executables.select_for_host(profile)?);
         transport.send(host, &request)
     });
-    failed.extend(outdated.iter().zip(outcomes).filter_map(|((host, _), outcome)| Some((*host, outcome.err()?))));
+    failed.extend(outdated_hosts.iter().zip(outcomes).filter_map(|((host, _), outcome)| Some((*host, outcome.err()?))));
     for (host, error) in &failed {
         report_failure(console, host, error);
     }

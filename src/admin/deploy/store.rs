@@ -13,7 +13,7 @@ use super::ports::Ports;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::{Keyring, new_key_file};
 use crate::config::deployment;
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Port;
 use crate::os::entropy;
@@ -44,7 +44,7 @@ pub(crate) struct SavedNetwork {
     /// The saved `--ssh-arg` values.
     pub ssh_args: Vec<String>,
     /// The other accounts that may use the network, sorted.
-    pub colleagues: Vec<Colleagues>,
+    pub colleagues: Vec<UserOrGroup>,
 }
 
 /// The format of `network.json`.
@@ -208,13 +208,17 @@ impl SavedNetwork {
     /// `None` if the network has never been deployed.
     fn to_json(&self) -> Option<String> {
         let hosts = self.hosts.iter().map(ToString::to_string).collect();
-        let saved =
-            NetworkFile { hosts, ports: self.ports?, ssh_args: self.ssh_args.clone(), share: self.shared_with() };
-        Some(serde_json::to_string_pretty(&saved).ok()? + "\n")
+        let saved_json = NetworkFile {
+            hosts,
+            ports: self.ports?,
+            ssh_args: self.ssh_args.clone(),
+            share: self.shared_account_names(),
+        };
+        Some(serde_json::to_string_pretty(&saved_json).ok()? + "\n")
     }
 
     /// The colleagues as text.
-    pub fn shared_with(&self) -> Vec<String> {
+    pub fn shared_account_names(&self) -> Vec<String> {
         self.colleagues.iter().map(ToString::to_string).collect()
     }
 

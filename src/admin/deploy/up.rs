@@ -23,7 +23,7 @@ use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
 use crate::config::seeds::HostAddress;
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
 use crate::os::shell;
 
@@ -43,7 +43,7 @@ const DEFAULT_DATA_DIR: &str = "$HOME/.local/share/peermon/net";
 pub(crate) fn up(
     hosts: &[SshHost],
     ports: RequestedPorts,
-    colleagues: Option<&[Colleagues]>,
+    colleagues: Option<&[UserOrGroup]>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -100,7 +100,7 @@ fn bring_up_network(
     data_dir: &DataDir,
     new_hosts: &[SshHost],
     requested: RequestedPorts,
-    colleagues: Option<&[Colleagues]>,
+    colleagues: Option<&[UserOrGroup]>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -152,12 +152,12 @@ fn bring_up_network(
                     machines: seed_text,
                     key,
                     files: files_fingerprint.clone(),
-                    share: network.shared_with(),
+                    share: network.shared_account_names(),
                 }),
                 START_TIMEOUT,
             ),
             files_fingerprint,
-            share: network.shared_with(),
+            share: network.shared_account_names(),
         };
         for (candidate, outcome) in start_all_daemons(&plan, candidates) {
             match outcome {
@@ -181,9 +181,9 @@ fn bring_up_network(
     }
     drop(lock);
 
-    let remote_dir =
-        safe_dir_for_hint(members.iter().map(|(candidate, _)| candidate.profile.data_dir.as_str())).to_owned();
-    let sharing_instructions = describe_sharing(&members, console);
+    let remote_data_dir =
+        shell_safe_common_dir(members.iter().map(|(candidate, _)| candidate.profile.data_dir.as_str())).to_owned();
+    let sharing_instructions = check_and_describe_sharing(&members, console);
     let members: Vec<RunningHost> =
         members.into_iter().map(|(candidate, status)| (candidate.host, status.member)).collect();
     let earlier_failure_count = failed.len();
@@ -200,7 +200,7 @@ fn bring_up_network(
     // Some daemons may have exited since they started.
     let up_count = members.len() - (failed.len() - earlier_failure_count);
     if let Some(ports) = network.ports.filter(|_| up_count > 0) {
-        print_network_instructions(ports, &remote_dir, up_count, console);
+        print_network_instructions(ports, &remote_data_dir, up_count, console);
         sharing_instructions.iter().for_each(|text| console.info(text));
     }
     let failed: Vec<(&SshHost, &HostError)> = failed.iter().map(|(host, error)| (host, error)).collect();
@@ -379,7 +379,7 @@ fn wait_for_convergence(
     let live_members: Vec<&NamedHost> = results.iter().map(|(_, member, ..)| *member).collect();
     let mut table = None;
     // For each host, the peers that cannot see it.
-    let mut peers_missing_each_host: BTreeMap<&NamedHost, Vec<String>> = BTreeMap::new();
+    let mut peers_not_seeing_host: BTreeMap<&NamedHost, Vec<String>> = BTreeMap::new();
     let mut isolated_hosts = Vec::new();
     for (host, _, missing, text) in &results {
         let missing: Vec<&NamedHost> = live_members.iter().copied().filter(|member| missing.contains(member)).collect();
@@ -387,7 +387,7 @@ fn wait_for_convergence(
             isolated_hosts.push(host.to_string());
         } else {
             for member in &missing {
-                peers_missing_each_host.entry(member).or_default().push(host.to_string());
+                peers_not_seeing_host.entry(member).or_default().push(host.to_string());
             }
         }
         if table.is_none() || missing.is_empty() {
@@ -405,15 +405,15 @@ fn wait_for_convergence(
     );
     let to_failure = |message: String| Failure::new(Exit::Partial, message, &firewall_hint);
     let connectivity_errors = isolated_hosts.iter().map(|host| to_failure(format!("{host} sees no peers")));
-    let peers_missing_each_host = peers_missing_each_host.iter().map(|(member, observers)| {
+    let peers_not_seeing_host = peers_not_seeing_host.iter().map(|(member, observers)| {
         to_failure(format!("{} is not seen by {}", excerpt(&member.name, EXCERPT_CHARS_MAX), observers.join(", ")))
     });
-    Ok(connectivity_errors.chain(peers_missing_each_host).collect())
+    Ok(connectivity_errors.chain(peers_not_seeing_host).collect())
 }
 
 /// The directory to show in a suggested command. Remote output is untrusted, so it is used only if all hosts agree and
 /// it has no shell metacharacters.
-fn safe_dir_for_hint<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -> &'a str {
+fn shell_safe_common_dir<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -> &'a str {
     let is_shell_safe_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let is_safe =
         |dir: &&str| dir.starts_with('/') && dir.len() <= EXCERPT_CHARS_MAX && dir.bytes().all(is_shell_safe_byte);
@@ -422,21 +422,21 @@ fn safe_dir_for_hint<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -> &'
 }
 
 /// Warns of hosts on which sharing cannot work, and returns the instructions for colleagues if the network is shared.
-fn describe_sharing(members: &[(InspectedHost, StatusSummary)], console: &Console) -> Option<String> {
+fn check_and_describe_sharing(members: &[(InspectedHost, StatusSummary)], console: &Console) -> Option<String> {
     let (first, StatusSummary { share, .. }) = members.first().filter(|(_, status)| !status.share.is_empty())?;
     let owner = first.profile.user.as_deref()?;
-    let hosts_where = |condition: &dyn Fn(&HostProfile, &StatusSummary) -> bool| {
+    let format_matching_hosts = |condition: &dyn Fn(&HostProfile, &StatusSummary) -> bool| {
         let matching = members.iter().filter(|(member, status)| condition(&member.profile, status));
         let names: Vec<String> = matching.map(|(member, _)| member.host.host()).collect();
         (!names.is_empty()).then(|| fold_host_names(names.iter().map(String::as_str)))
     };
     for entry in share {
-        if let Some(hosts) = hosts_where(&|_, status| status.unknown_share.contains(entry)) {
+        if let Some(hosts) = format_matching_hosts(&|_, status| status.unknown_share.contains(entry)) {
             let kind = if entry.starts_with('@') { "group" } else { "user" };
             console.warn(format_args!("there is no {kind} {} on {hosts}", entry.trim_start_matches('@')));
         }
     }
-    if let Some(hosts) = hosts_where(&|profile, _| profile.user.as_deref() != Some(owner)) {
+    if let Some(hosts) = format_matching_hosts(&|profile, _| profile.user.as_deref() != Some(owner)) {
         console
             .warn(format_args!("colleagues who join {owner} cannot use {hosts}, where your account has another name"));
     }
@@ -448,13 +448,13 @@ fn describe_sharing(members: &[(InspectedHost, StatusSummary)], console: &Consol
 }
 
 /// Prints the shell commands that select the new network.
-fn print_network_instructions(ports: Ports, remote_dir: &str, up_count: usize, console: &Console) {
+fn print_network_instructions(ports: Ports, remote_data_dir: &str, up_count: usize, console: &Console) {
     let hosts = if up_count == 1 { "1 host is".to_owned() } else { format!("{up_count} hosts are") };
     let is_member = Client::connect(&DaemonSelector::OfPort(ports.client), &Environment::of_process()).is_ok();
     let instruction =
         if is_member { "run this here or on any of its hosts" } else { "log in to one of its hosts and run" };
     console.info(format_args!(
-        "{hosts} up; to use the network, {instruction}:\n    export PEERMON_CLIENT_PORT={} PATH=\"$PATH:{remote_dir}/bin\"\n    peermon query",
+        "{hosts} up; to use the network, {instruction}:\n    export PEERMON_CLIENT_PORT={} PATH=\"$PATH:{remote_data_dir}/bin\"\n    peermon query",
         ports.client
     ));
 }
@@ -464,7 +464,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hint_shows_remote_dir_only_if_identical_and_shell_safe() {
+    fn displayed_data_dir_is_default_if_unsafe_or_hosts_differ() {
         let ada_data_dir = "/home/ada/.local/share/peermon/net";
         for (reported, expected) in [
             (&[ada_data_dir][..], ada_data_dir),
@@ -477,7 +477,7 @@ mod tests {
             (&["x"], DEFAULT_DATA_DIR),
             (&[], DEFAULT_DATA_DIR),
         ] {
-            assert_eq!(safe_dir_for_hint(reported.iter().copied()), expected, "{reported:?}");
+            assert_eq!(shell_safe_common_dir(reported.iter().copied()), expected, "{reported:?}");
         }
     }
 

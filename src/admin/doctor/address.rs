@@ -20,7 +20,7 @@ use crate::os::shell;
 struct AdvertisedAddressInfo<'a> {
     address: IpAddr,
     /// The user explicitly chose this loopback address.
-    is_configured_loopback: bool,
+    is_address_configured: bool,
     /// The interface that has the address.
     interface: Option<LocalAddress>,
     allowed_networks: Option<&'a NetworkList>,
@@ -70,13 +70,13 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     let local_addresses = addresses::local_addresses();
     let interface = local_addresses.iter().find(|local| local.address == address).cloned();
     let allowed_networks = config_files.valid_ips.as_ref().ok().map(|(list, _)| list);
-    let state = AdvertisedAddressInfo {
+    let address_info = AdvertisedAddressInfo {
         address,
-        is_configured_loopback: bound_address == Some(address),
+        is_address_configured: bound_address == Some(address),
         interface,
         allowed_networks,
     };
-    evaluate_address(&state, input.files.valid_ips.path(), &input.reload_command(), &input.restart_command())
+    evaluate_address(&address_info, input.files.valid_ips.path(), &input.reload_command(), &input.restart_command())
 }
 
 /// The address that a daemon would choose if it started now.
@@ -99,12 +99,17 @@ fn predict_advertised_address(settings: &DaemonSettings, config_files: &ConfigFi
     Ok(advertised.address)
 }
 
-fn evaluate_address(state: &AdvertisedAddressInfo<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
-    let AdvertisedAddressInfo { address, is_configured_loopback, interface, allowed_networks } = state;
+fn evaluate_address(
+    address_info: &AdvertisedAddressInfo<'_>,
+    valid_ips: &Path,
+    reload: &str,
+    restart: &str,
+) -> Finding {
+    let AdvertisedAddressInfo { address, is_address_configured, interface, allowed_networks } = address_info;
     if address.is_unspecified() {
         return DoctorCheck::Address.skip("no address is advertised yet");
     }
-    if address.is_loopback() && *is_configured_loopback {
+    if address.is_loopback() && *is_address_configured {
         return DoctorCheck::Address.warn(
             format!("configured to use loopback address {address}: other hosts cannot connect"),
             format!("to reach other hosts, remove the advertise setting or option, then {restart}"),
@@ -164,9 +169,9 @@ mod tests {
         expected_text: &str,
     ) {
         let list = NetworkList::new(prefix.map(|line| NetworkList::parse_line(line).unwrap()).into_iter().collect());
-        let state = AdvertisedAddressInfo {
+        let address_info = AdvertisedAddressInfo {
             address: address.parse().unwrap(),
-            is_configured_loopback: is_configured,
+            is_address_configured: is_configured,
             interface: interface.map(|name| LocalAddress {
                 interface: name.to_owned(),
                 address: address.parse().unwrap(),
@@ -178,7 +183,7 @@ mod tests {
             }),
             allowed_networks: Some(&list),
         };
-        let finding = evaluate_address(&state, Path::new("v; x"), "reload", "restart");
+        let finding = evaluate_address(&address_info, Path::new("v; x"), "reload", "restart");
         assert_eq!(finding.verdict, verdict, "{finding:?}");
         assert!(finding.message.contains(expected_text), "{finding:?}");
     }

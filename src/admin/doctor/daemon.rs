@@ -65,7 +65,7 @@ fn diagnose_daemon(input: &DoctorInput) -> Finding {
             DoctorCheck::Daemon.fail(error.to_string(), "specify the socket or HOST:PORT of a running daemon")
         }
         Err(ClientError::NoDaemon(_)) if input.deployment.is_some() => missing_deployed_daemon_finding(input),
-        Err(ClientError::NoDaemon(_)) if input.targets_unconfigured_port() => DoctorCheck::Daemon.fail(
+        Err(ClientError::NoDaemon(_)) if input.port_differs_from_settings() => DoctorCheck::Daemon.fail(
             format!("no daemon answers at client port {}", input.client_port()),
             format!(
                 "start a daemon with -l {}, or run peermon net up if you created the network that way",
@@ -79,8 +79,8 @@ fn diagnose_daemon(input: &DoctorInput) -> Finding {
         Err(error @ ClientError::Timeout(_)) => diagnose_hang(input, error),
         Err(error @ (ClientError::Protocol { .. } | ClientError::OtherReply(_) | ClientError::Refused(_))) => {
             let hint = if let ClientError::Refused(reason) = error { private_daemon_hint(reason) } else { None };
-            let restart = || format!("restart the daemon if peermon was upgraded: {}", input.restart_command());
-            DoctorCheck::Daemon.fail(error.to_string(), hint.unwrap_or_else(restart))
+            let restart_hint = || format!("restart the daemon if peermon was upgraded: {}", input.restart_command());
+            DoctorCheck::Daemon.fail(error.to_string(), hint.unwrap_or_else(restart_hint))
         }
         Err(error @ (ClientError::Io { .. } | ClientError::Settings(_))) => DoctorCheck::Daemon
             .fail(error.to_string(), "run peermon doctor again; the daemon may be restarting".to_owned()),
@@ -147,10 +147,10 @@ fn system_host_name() -> Option<HostName> {
 fn diagnose_hang(input: &DoctorInput, error: &ClientError) -> Finding {
     // A daemon named with --socket need not be the process that holds the gossip port.
     let is_default_daemon = matches!(input.selected_daemon, DaemonSelector::OfPort(_));
-    let port_holder_pid = || {
+    let port_owner_pid = || {
         Some(processes::find_socket_holder(find_gossip_socket(input.port()).filter(|_| is_default_daemon)?.inode)?.pid)
     };
-    match read_pid_file(error).or_else(port_holder_pid) {
+    match read_pid_file(error).or_else(port_owner_pid) {
         Some(pid) if processes::is_stopped(pid) => {
             DoctorCheck::Daemon.fail(format!("{error}: its process {pid} is suspended"), format!("kill -CONT {pid}"))
         }
@@ -304,9 +304,9 @@ fn last_logged_error(input: &DoctorInput) -> Option<String> {
         .into_iter()
         .filter_map(socket);
     let logs: Vec<PathBuf> = socket_paths.map(|path| path.with_extension("log")).collect();
-    let from_file =
+    let error_from_log_file =
         logs.iter().find_map(|log| find_last_error(&String::from_utf8_lossy(&read_log_tail(log, input.uid)?)));
-    from_file.or_else(|| {
+    error_from_log_file.or_else(|| {
         let args = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
         (has_systemd() && input.deployment.is_none())
             .then(|| tool::capture_output("journalctl", &args, SYSTEMD_COMMAND_TIMEOUT))?

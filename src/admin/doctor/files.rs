@@ -118,10 +118,10 @@ fn read_if_regular_file<T: Default>(
 /// The underlying I/O error, if any.
 fn underlying_io_error(error: &FilesError) -> Option<&io::Error> {
     match error {
-        FilesError::Secret(SecretError::Unreadable { error, .. })
+        FilesError::KeyFileAccess(SecretError::Unreadable { error, .. })
         | FilesError::SeedFile { error, .. }
         | FilesError::ValidIps(ValidIpsError::Unreadable { error, .. }) => Some(error),
-        FilesError::Secret(_)
+        FilesError::KeyFileAccess(_)
         | FilesError::ValidIps(_)
         | FilesError::NoKeyFile(_)
         | FilesError::Key { .. }
@@ -173,7 +173,7 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     if let Err(error) = &input.settings {
         return DoctorCheck::Files.fail(error.to_string(), settings_hint(error));
     }
-    if let Err(error) = &input.client_settings {
+    if let Err(error) = &input.client_settings_result {
         return DoctorCheck::Files.fail(
             format!("{error}: your peermon commands will fail"),
             "fix that line or remove it; see man peermon-daemon for the settings",
@@ -221,7 +221,7 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
             if may_show_file_contents(&warning.file, input) { warning.to_string() } else { redacted_warning(&warning) };
         return DoctorCheck::Files.warn(message, fix);
     }
-    if let Some(warning) = input.client_settings.as_ref().ok().and_then(|warnings| warnings.first()) {
+    if let Some(warning) = input.client_settings_result.as_ref().ok().and_then(|warnings| warnings.first()) {
         return DoctorCheck::Files
             .warn(warning.to_string(), format!("fix line {} of {}", warning.line, shell::quote_path(&warning.file)));
     }

@@ -24,10 +24,10 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
     {
         return format!("firewall-cmd --permanent --add-port={port}-{second_port}/udp && firewall-cmd --reload");
     }
-    let accept = format!("udp dport {port}-{second_port} accept");
+    let accept_rule = format!("udp dport {port}-{second_port} accept");
     let rules = tool::capture_output("nft", &["list", "ruleset"], FIREWALL_COMMAND_TIMEOUT);
     if let Some(chain) = rules.as_deref().and_then(find_blocking_nft_chain) {
-        return format!("nft insert rule {chain} {accept}");
+        return format!("nft insert rule {chain} {accept_rule}");
     }
     // nft does not list legacy iptables rules. Only root can list either kind.
     let iptables = IPTABLES_PROGRAMS.iter().filter(|_| privileges::current_uid() == 0);
@@ -47,7 +47,9 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
     }
     match scope {
         DaemonScope::System => {
-            format!("sudo nft insert rule inet filter input {accept}; run sudo peermon doctor to find the exact chain")
+            format!(
+                "sudo nft insert rule inet filter input {accept_rule}; run sudo peermon doctor to find the exact chain"
+            )
         }
         // Under sudo, doctor would check the system daemon instead.
         DaemonScope::User => {
@@ -73,17 +75,17 @@ struct FirewallChain<'a> {
 /// The first input chain that drops packets, directly or through a jump.
 fn find_chain_blocking_input<'a, 'b>(chains: &'b [FirewallChain<'a>]) -> Option<&'b FirewallChain<'a>> {
     chains.iter().filter(|chain| chain.is_input_hook).find(|entry_chain| {
-        let mut reachable = vec![*entry_chain];
-        let mut next = 0;
-        while let Some(chain) = reachable.get(next).copied() {
+        let mut reachable_chains = vec![*entry_chain];
+        let mut next_index = 0;
+        while let Some(chain) = reachable_chains.get(next_index).copied() {
             let targets =
                 chains.iter().filter(|target| target.table == chain.table && chain.jumps.contains(&target.name));
             let targets: Vec<_> =
-                targets.filter(|target| reachable.iter().all(|visited| visited.name != target.name)).collect();
-            reachable.extend(targets);
-            next += 1;
+                targets.filter(|target| reachable_chains.iter().all(|visited| visited.name != target.name)).collect();
+            reachable_chains.extend(targets);
+            next_index += 1;
         }
-        reachable.iter().any(|chain| chain.drops_packets)
+        reachable_chains.iter().any(|chain| chain.drops_packets)
     })
 }
 

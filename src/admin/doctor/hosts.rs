@@ -17,7 +17,7 @@ const RESTART_GRACE_SECONDS: u64 = 10;
 
 pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
     let Ok(running) = &input.running else { return DoctorCheck::Duplicates.skip(NO_DAEMON_MESSAGE) };
-    match peer_that_sees_duplicate_host(running).filter(|_| !running.status.twin) {
+    match find_peer_with_session_mismatch(running).filter(|_| !running.status.twin) {
         Some(peer) => DoctorCheck::Duplicates.fail(
             format!(
                 "{peer} sends traffic here that is meant for another daemon at {}: a cloned machine or a \
@@ -36,21 +36,21 @@ const CLONED_MACHINE_FIX: &str =
 
 /// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
 /// this host's address.
-pub(crate) fn peer_that_sees_duplicate_host(running: &RunningDaemon) -> Option<&HostName> {
+pub(crate) fn find_peer_with_session_mismatch(running: &RunningDaemon) -> Option<&HostName> {
     let peers = &running.checkup.as_ref()?.peers;
     let failure_count_before_probe =
         decryption_failures(&running.reject_counts_before_probe).map_or(0, |reject| reject.count);
     let failures_after_probe =
         decryption_failures(&running.status.rejects).filter(|reject| reject.count > failure_count_before_probe)?;
     let is_past_grace_period = running.status.up_seconds >= RESTART_GRACE_SECONDS;
-    let is_rejected_peer = |peer: &&PeerFinding| {
+    let is_undecryptable_peer = |peer: &&PeerFinding| {
         peer.reach == Reachability::OnlyAnswers && failures_after_probe.last_sender == Some(peer.address)
     };
-    peers.iter().filter(|_| is_past_grace_period).find(is_rejected_peer).map(|peer| &peer.name)
+    peers.iter().filter(|_| is_past_grace_period).find(is_undecryptable_peer).map(|peer| &peer.name)
 }
 
 fn decryption_failures(rejects: &[RejectCount]) -> Option<&RejectCount> {
-    rejects.iter().find(|reject| reject.reason == RejectReason::DoesNotOpen.as_str())
+    rejects.iter().find(|reject| reject.reason == RejectReason::DecryptionFailed.as_str())
 }
 
 fn is_alive(host: &HostView) -> bool {
@@ -114,10 +114,10 @@ fn format_endpoint(host: &HostView) -> String {
 
 /// Lists the first few items and counts the rest.
 fn abbreviated_list(items: &[String]) -> String {
-    let shown = items.iter().take(LISTED_ITEMS_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+    let listed_items = items.iter().take(LISTED_ITEMS_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
     match items.len().saturating_sub(LISTED_ITEMS_MAX) {
-        0 => shown,
-        remaining => format!("{shown} and {remaining} more"),
+        0 => listed_items,
+        remaining => format!("{listed_items} and {remaining} more"),
     }
 }
 
@@ -165,14 +165,14 @@ fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUs
             .iter()
             .map(|(version, hosts)| format!("{version} on {} (e.g. {})", format_host_count(hosts.len()), hosts[0].name))
             .collect();
-        let (_, minority) =
+        let (_, minority_version_hosts) =
             versions.iter().min_by_key(|(_, hosts)| hosts.len()).expect("the list has more than one entry");
         return DoctorCheck::MixedVersions.warn(
             format!("hosts run different versions: {}", abbreviated_list(&descriptions)),
             format!(
                 "install the same version everywhere, beginning with {}; see peermon query --all --fields \
                  name,version",
-                minority[0].name
+                minority_version_hosts[0].name
             ),
         );
     }
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn old_version_warning_ends_once_that_host_joins_cluster() {
+    fn old_version_warning_is_omitted_if_sender_is_member() {
         let rejects = [RejectCount {
             reason: OLDER_VERSION_REJECT_REASON.into(),
             count: 4,

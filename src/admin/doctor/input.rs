@@ -41,7 +41,7 @@ pub(crate) struct DoctorInput {
     /// The daemon that the user selected.
     pub selected_daemon: DaemonSelector,
     /// The owner of the network that the user's settings select, if it is a shared one.
-    pub joined_owner: Option<String>,
+    pub joined_network_owner: Option<String>,
     pub running: Result<RunningDaemon, ClientError>,
     /// The daemon's settings, or those that it would start with.
     pub settings: Result<DaemonSettings, DaemonSettingsError>,
@@ -54,7 +54,7 @@ pub(crate) struct DoctorInput {
     /// The paths according to the settings alone, ignoring what the daemon reports.
     pub configured_files: FilePaths,
     /// Warnings or the error from reading this user's client settings.
-    pub client_settings: Result<Vec<FileWarning>, SettingsFileError>,
+    pub client_settings_result: Result<Vec<FileWarning>, SettingsFileError>,
 }
 
 /// The replies of a running daemon.
@@ -82,10 +82,10 @@ fn read_settings(
     let path =
         DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let is_stalled = running.is_some_and(|running| running.describe_blocked_reads_under(&path).is_some());
-    let (thread_source, settings_path) = (source.clone(), path.clone());
+    let (sources_for_thread, settings_path) = (source.clone(), path.clone());
     let read = move || {
         fuse::wait_until_readable_if_fuse(&settings_path);
-        thread_source.read()
+        sources_for_thread.read()
     };
     let result = if is_stalled { None } else { with_timeout(read) };
     result.unwrap_or_else(|| {
@@ -97,11 +97,18 @@ fn read_settings(
 impl RunningDaemon {
     /// Describes the daemon's blocked reads at or below `path`, if any.
     pub fn describe_blocked_reads_under(&self, path: &Path) -> Option<String> {
-        let is_under_path = |stall: &&BlockedOperation| {
-            stall.what.strip_prefix("reading ").is_some_and(|stalled_path| Path::new(stalled_path).starts_with(path))
+        let is_under_path = |blocked_operation: &&BlockedOperation| {
+            blocked_operation
+                .what
+                .strip_prefix("reading ")
+                .is_some_and(|stalled_path| Path::new(stalled_path).starts_with(path))
         };
-        let describe = |stall: &BlockedOperation| {
-            format!("{} has been blocked for {}", stall.what, units::format_age(stall.since_hundredths))
+        let describe = |blocked_operation: &BlockedOperation| {
+            format!(
+                "{} has been blocked for {}",
+                blocked_operation.what,
+                units::format_age(blocked_operation.since_hundredths)
+            )
         };
         let descriptions: Vec<String> = self.status.hanging.iter().filter(is_under_path).map(describe).collect();
         (!descriptions.is_empty()).then(|| descriptions.join(", "))
@@ -125,21 +132,22 @@ impl DoctorInput {
         console: &Console,
     ) -> Result<(Self, Option<Client>), EnvVariableError> {
         let environment = Environment::of_process();
-        let (client_files, client_settings) = match read_settings_files(&environment) {
+        let (client_files, client_settings_result) = match read_settings_files(&environment) {
             Ok((files, warnings)) => (files, Ok(warnings)),
             Err(error) => (FileSettings::default(), Err(error)),
         };
         let selected_daemon = DaemonSelector::resolve_if_configured(target, &environment, &client_files.client)?
             .unwrap_or_else(|| default_daemon(&environment, console));
         let configured_daemon = client_files.client.socket.map(DaemonSelector::At);
-        let joined_owner = configured_daemon.and_then(|daemon| daemon.shared_network_owner().map(str::to_owned));
+        let joined_network_owner =
+            configured_daemon.and_then(|daemon| daemon.shared_network_owner().map(str::to_owned));
         let (running, client) = match query_daemon(&selected_daemon, &environment) {
             Ok((running, client)) => (Ok(running), Some(client)),
             Err(error) => (Err(error), None),
         };
         // A daemon named with --socket may be untrusted and must not choose which files root opens.
-        let trusted = running.as_ref().ok().filter(|running| running.is_trusted);
-        let checkup = trusted.and_then(|running| running.checkup.as_ref());
+        let trusted_daemon = running.as_ref().ok().filter(|running| running.is_trusted);
+        let checkup = trusted_daemon.and_then(|running| running.checkup.as_ref());
         let deployment = deployment::deployment_dir(&environment).filter(|directory| match checkup {
             Some(checkup) => Path::new(OsStr::from_bytes(&checkup.settings.path)).starts_with(directory),
             None => {
@@ -155,7 +163,7 @@ impl DoctorInput {
             (None, Ok(running)) => daemon_scope_of(&running.endpoint),
             (None, Err(_)) => fallback_daemon_scope(private, &selected_daemon, &environment),
         };
-        let uid = trusted.and_then(|running| processes::uid_of(running.status.pid));
+        let uid = trusted_daemon.and_then(|running| processes::uid_of(running.status.pid));
         let default_uid = || match daemon_scope {
             DaemonScope::System => privileges::daemon_account().map_or(0, |account| account.uid),
             DaemonScope::User => privileges::current_uid(),
@@ -175,7 +183,7 @@ impl DoctorInput {
             Self {
                 environment,
                 selected_daemon,
-                joined_owner,
+                joined_network_owner,
                 running,
                 settings,
                 daemon_scope,
@@ -183,7 +191,7 @@ impl DoctorInput {
                 uid,
                 files,
                 configured_files,
-                client_settings,
+                client_settings_result,
             },
             client,
         ))
@@ -249,7 +257,7 @@ impl DoctorInput {
     }
 
     /// Whether the requested client port differs from the configured one, so that the settings describe another daemon.
-    pub fn targets_unconfigured_port(&self) -> bool {
+    pub fn port_differs_from_settings(&self) -> bool {
         match (&self.selected_daemon, &self.settings) {
             (DaemonSelector::OfPort(port), Ok(settings)) => *port != settings.client_port,
             (DaemonSelector::At(_), Ok(_)) | (DaemonSelector::OfPort(_) | DaemonSelector::At(_), Err(_)) => false,
@@ -376,8 +384,8 @@ fn fallback_daemon_scope(private: bool, selected_daemon: &DaemonSelector, enviro
     };
     let has_only_user_config =
         privileges::current_uid() != 0 && !has_config_dir(DaemonScope::System) && has_config_dir(DaemonScope::User);
-    let is_selected = || *selected_daemon != DaemonSelector::default() && has_user_scope_key(environment);
-    if private || has_only_user_config || is_selected() { DaemonScope::User } else { DaemonScope::System }
+    let selects_user_daemon = || *selected_daemon != DaemonSelector::default() && has_user_scope_key(environment);
+    if private || has_only_user_config || selects_user_daemon() { DaemonScope::User } else { DaemonScope::System }
 }
 
 impl FilePaths {
@@ -412,14 +420,14 @@ impl FilePaths {
                 key: settings.key.clone(),
             },
             (None, None) => {
-                let default_source = |path: fn(&DaemonPaths) -> &PathBuf| {
+                let default_path = |path: fn(&DaemonPaths) -> &PathBuf| {
                     DefaultOrExplicitPath::Default(paths.as_ref().map(|paths| path(paths).clone()).unwrap_or_default())
                 };
                 Self {
                     settings: default_settings,
-                    seed_file: default_source(|paths| &paths.seeds),
-                    valid_ips: default_source(|paths| &paths.valid_ips),
-                    key: default_source(|paths| &paths.key),
+                    seed_file: default_path(|paths| &paths.seeds),
+                    valid_ips: default_path(|paths| &paths.valid_ips),
+                    key: default_path(|paths| &paths.key),
                 }
             }
         }

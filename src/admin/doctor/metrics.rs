@@ -92,11 +92,11 @@ fn evaluate_dropped_datagrams(dropped: u64, received: u64, send_errors: u64, sen
             "check ip route and nft list ruleset",
         );
     }
-    if is_significant(host.damaged_datagrams, host.received) {
+    if is_significant(host.checksum_errors, host.received) {
         return DoctorCheck::Drops.warn(
             format!(
                 "{} of {} UDP datagrams arrived damaged: suspect a cable or checksum offloading",
-                host.damaged_datagrams, host.received
+                host.checksum_errors, host.received
             ),
             "check ethtool -S INTERFACE; disable offloading with ethtool -K INTERFACE rx off",
         );
@@ -130,25 +130,29 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
         DaemonScope::System => SystemdSlice::Host,
         DaemonScope::User => SystemdSlice::User,
     };
-    let stall = running.and_then(|running| running.describe_blocked_reads_under(&root));
+    let blocked_reads = running.and_then(|running| running.describe_blocked_reads_under(&root));
     let root_path = root.clone();
     let take_sample = move || match &root_dir {
         Some(root_dir) => sensors::sample(Path::new(&format!("/proc/self/fd/{}", root_dir.as_raw_fd())), slice),
         None => sensors::sample(&root_path, slice),
     };
-    let result = if stall.is_some() { None } else { with_timeout(take_sample) };
+    let result = if blocked_reads.is_some() { None } else { with_timeout(take_sample) };
     let Some(sample) = result else {
-        let stall = stall.unwrap_or_else(|| format!("reading {} timed out", root.display()));
+        let blocked_reads = blocked_reads.unwrap_or_else(|| format!("reading {} timed out", root.display()));
         return DoctorCheck::Metrics.fail(
-            format!("{stall}: a host with unknown load or core count receives no work"),
+            format!("{blocked_reads}: a host with unknown load or core count receives no work"),
             format!(
                 "check grep {} /proc/self/mounts; if it shows lxcfs, restart lxcfs outside the container",
                 shell::quote_path(&root)
             ),
         );
     };
-    let configured = checkup.map(|checkup| checkup.given).unwrap_or_default();
-    evaluate_metrics(&sample, running.and_then(local_host_view).map(|row| (row, configured)), &shell::quote_path(&root))
+    let configured_properties = checkup.map(|checkup| checkup.given).unwrap_or_default();
+    evaluate_metrics(
+        &sample,
+        running.and_then(local_host_view).map(|host_view| (host_view, configured_properties)),
+        &shell::quote_path(&root),
+    )
 }
 
 /// Why a directory named by the daemon is unsafe to read, if another user can write to it.
@@ -165,14 +169,14 @@ fn local_host_view(running: &RunningDaemon) -> Option<&HostView> {
 
 /// Compares this process's `sample` with the metrics that the daemon advertises.
 fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, ConfiguredProperties)>, root: &str) -> Finding {
-    let row = advertised.map(|(row, _)| row);
+    let host_view = advertised.map(|(host_view, _)| host_view);
     // Configured values need not be readable from /proc.
-    let configured = advertised.map(|(_, configured)| configured).unwrap_or_default();
+    let configured_properties = advertised.map(|(_, configured_properties)| configured_properties).unwrap_or_default();
     let sample = &HostFacts {
-        cores: sample.cores.or(row.filter(|_| configured.cores).and_then(|row| row.cores)),
+        cores: sample.cores.or(host_view.filter(|_| configured_properties.cores).and_then(|host_view| host_view.cores)),
         memory_total_mib: sample
             .memory_total_mib
-            .or(row.filter(|_| configured.memory).and_then(|row| row.memory_total_mib)),
+            .or(host_view.filter(|_| configured_properties.memory).and_then(|host_view| host_view.memory_total_mib)),
         ..sample.clone()
     };
     const HOST_GETS_NO_JOBS_MESSAGE: &str = "the host receives no work";
@@ -183,15 +187,21 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
             "loadavg",
             HOST_GETS_NO_JOBS_MESSAGE,
             sample.load.load1_hundredths.is_some(),
-            row.map(|row| row.load1_hundredths.is_some()),
+            host_view.map(|host_view| host_view.load1_hundredths.is_some()),
         ),
-        ("cores", "cpuinfo", HOST_GETS_NO_JOBS_MESSAGE, sample.cores.is_some(), row.map(|row| row.cores.is_some())),
+        (
+            "cores",
+            "cpuinfo",
+            HOST_GETS_NO_JOBS_MESSAGE,
+            sample.cores.is_some(),
+            host_view.map(|host_view| host_view.cores.is_some()),
+        ),
         (
             "memory",
             "meminfo",
             HOST_RANKS_LAST_MESSAGE,
             sample.memory_total_mib.is_some(),
-            row.map(|row| row.memory_total_mib.is_some()),
+            host_view.map(|host_view| host_view.memory_total_mib.is_some()),
         ),
     ];
     for (metric, file, consequence, is_readable, is_advertised) in metrics {
@@ -225,7 +235,9 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
         memory(available),
         memory(total)
     );
-    if let Some(message) = advertised.and_then(|(row, configured)| find_metric_mismatch(sample, row, configured)) {
+    if let Some(message) = advertised
+        .and_then(|(host_view, configured_properties)| find_metric_mismatch(sample, host_view, configured_properties))
+    {
         return DoctorCheck::Metrics.fail(
             format!("{message}: the daemon sees a different {root}, so this host may be ranked wrongly"),
             if has_systemd() {
@@ -270,14 +282,18 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
 const MEMORY_MISMATCH_FRACTION: f64 = 0.1;
 
 /// Describes an advertised metric that is inconsistent with the local sample.
-fn find_metric_mismatch(sample: &HostFacts, row: &HostView, configured: ConfiguredProperties) -> Option<String> {
-    if let (Some(advertised), Some(measured), false) = (row.cores, sample.cores, configured.cores)
+fn find_metric_mismatch(
+    sample: &HostFacts,
+    host_view: &HostView,
+    configured_properties: ConfiguredProperties,
+) -> Option<String> {
+    if let (Some(advertised), Some(measured), false) = (host_view.cores, sample.cores, configured_properties.cores)
         && advertised != measured
     {
         return Some(format!("the daemon reports {advertised} cores, but doctor sees {measured}"));
     }
     if let (Some(advertised), Some(measured), false) =
-        (row.memory_total_mib, sample.memory_total_mib, configured.memory)
+        (host_view.memory_total_mib, sample.memory_total_mib, configured_properties.memory)
         && f64::from(advertised.abs_diff(measured)) > MEMORY_MISMATCH_FRACTION * f64::from(advertised.max(measured))
     {
         return Some(format!(
@@ -286,8 +302,8 @@ fn find_metric_mismatch(sample: &HostFacts, row: &HostView, configured: Configur
             units::format_mib(measured)
         ));
     }
-    let (advertised, measured) = (row.load1_hundredths?, sample.load.load1_hundredths?);
-    let min_load = min_load_after_decay(advertised, row.age_hundredths);
+    let (advertised, measured) = (host_view.load1_hundredths?, sample.load.load1_hundredths?);
+    let min_load = min_load_after_decay(advertised, host_view.age_hundredths);
     (f64::from(measured) < min_load).then(|| {
         let (advertised, measured) =
             (units::format_hundredths(advertised.into()), units::format_hundredths(measured.into()));
@@ -310,7 +326,7 @@ fn min_load_after_decay(advertised_hundredths: u32, age_hundredths: u64) -> f64 
 /// penalises sources that disconnect without logging in (PerSourcePenalties in sshd_config(5)).
 pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
     let running = input.running.as_ref().ok();
-    if running.and_then(local_host_view).is_some_and(|row| row.collector) {
+    if running.and_then(local_host_view).is_some_and(|host_view| host_view.collector) {
         return DoctorCheck::Sshd.ok("not required on a collector");
     }
     let address = address::advertised_address(input, config_files)
@@ -335,7 +351,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
 fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_process: Option<Process>) -> Finding {
     let Some(Listener { uid, pending_connections: queued, .. }) = listener else {
         let message = format!("sshd is not listening at {address}, so smarterSSH skips this host");
-        return DoctorCheck::Sshd.fail(message, start_sshd_fix());
+        return DoctorCheck::Sshd.fail(message, suggest_sshd_fix());
     };
     let user = processes::user_name(uid);
     let process_label = listening_process
@@ -343,25 +359,25 @@ fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_proc
     if queued > 0 {
         let message =
             format!("{process_label} listens at {address} but is not accepting connections ({queued} queued)");
-        return DoctorCheck::Sshd.fail(message, start_sshd_fix());
+        return DoctorCheck::Sshd.fail(message, suggest_sshd_fix());
     }
     if uid != 0 {
         let message =
             format!("{process_label} listens at {address} as {user}, not as root, so other users cannot log in");
-        return DoctorCheck::Sshd.warn(message, start_sshd_fix());
+        return DoctorCheck::Sshd.warn(message, suggest_sshd_fix());
     }
     DoctorCheck::Sshd.ok(format!("{process_label} listens at {address}"))
 }
 
 /// The service is named ssh on Debian and sshd elsewhere.
-fn start_sshd_fix() -> String {
+fn suggest_sshd_fix() -> String {
     if !Path::new("/usr/sbin/sshd").exists() {
         return "apt-get install openssh-server (dnf on Red Hat)".to_owned();
     }
     let is_debian =
         ["/usr/lib/systemd/system/ssh.service", "/etc/init.d/ssh"].iter().any(|file| Path::new(file).exists());
-    let start = services::service_command("start", if is_debian { "ssh" } else { "sshd" });
-    format!("{start}; check its configuration with sshd -t")
+    let start_command = services::service_command("start", if is_debian { "ssh" } else { "sshd" });
+    format!("{start_command}; check its configuration with sshd -t")
 }
 
 #[cfg(test)]
@@ -373,7 +389,7 @@ mod tests {
     #[test]
     fn warns_only_about_significant_datagram_loss() {
         let evaluate = |dropped, received, send_errors, damaged| {
-            let host = UdpCounters { received: 100_000, receive_buffer_drops: 3, damaged_datagrams: damaged };
+            let host = UdpCounters { received: 100_000, receive_buffer_drops: 3, checksum_errors: damaged };
             evaluate_dropped_datagrams(dropped, received, send_errors, 100_000, host)
         };
         assert_eq!(evaluate(0, 0, 0, 0).verdict, CheckVerdict::Ok);
@@ -440,7 +456,7 @@ mod tests {
         assert_metrics_finding(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "little memory");
     }
     #[test]
-    fn metric_mismatch_is_reported_unless_value_is_configured() {
+    fn daemon_metrics_must_match_local_sample_unless_overridden() {
         let sample = HostFacts {
             load: Load { load1_hundredths: Some(725), memory_available_mib: Some(3_072) },
             cores: Some(4),
@@ -448,7 +464,7 @@ mod tests {
             ..HostFacts::default()
         };
         let matching_host =
-            HostView { load1_hundredths: Some(725), cores: Some(4), memory_total_mib: Some(4_096), ..row() };
+            HostView { load1_hundredths: Some(725), cores: Some(4), memory_total_mib: Some(4_096), ..host_view() };
         let configured_flags = |cores, memory| ConfiguredProperties { cores, memory, name: false };
         let unconfigured = ConfiguredProperties::default();
         let cases = [
@@ -485,16 +501,16 @@ mod tests {
                 "",
             ),
         ];
-        for (row, configured, expected_text) in cases {
-            let mismatch = find_metric_mismatch(&sample, &row, configured).unwrap_or_default();
+        for (host_view, configured_properties, expected_text) in cases {
+            let mismatch = find_metric_mismatch(&sample, &host_view, configured_properties).unwrap_or_default();
             assert!(
                 mismatch.contains(expected_text) && mismatch.is_empty() == expected_text.is_empty(),
-                "{expected_text:?}: {mismatch:?} of {row:?}"
+                "{expected_text:?}: {mismatch:?} of {host_view:?}"
             );
         }
     }
 
-    fn row() -> HostView {
+    fn host_view() -> HostView {
         HostView {
             id: crate::model::Endpoint { address: [192, 0, 2, 1].into(), port: 1, salt: 0 }.id(),
             name: "a".parse().unwrap(),

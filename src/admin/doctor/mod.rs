@@ -69,8 +69,8 @@ pub(crate) fn diagnose(
         DoctorCheck::Key => files::check_key(&input, &config_files),
         DoctorCheck::ClientPort => client_port.clone(),
     };
-    let findings =
-        DoctorCheck::ALL.map(|check| sharing::replace_check(&input, check).unwrap_or_else(|| run_check(check)));
+    let findings = DoctorCheck::ALL
+        .map(|check| sharing::shared_network_finding(&input, check).unwrap_or_else(|| run_check(check)));
     let findings = findings.into_iter().chain(sharing::check_membership(&input)).chain(libc::check_libc()).collect();
     Ok(DoctorReport { host: input.running.ok().map(|running| running.status.name), findings })
 }

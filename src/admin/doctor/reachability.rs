@@ -20,7 +20,7 @@ const LISTED_ITEMS_MAX: usize = 3;
 
 pub(crate) fn check_reachability(input: &DoctorInput) -> Finding {
     let Ok(running) = &input.running else { return DoctorCheck::Reachability.skip(NO_DAEMON_MESSAGE) };
-    if let Some(peer) = hosts::peer_that_sees_duplicate_host(running) {
+    if let Some(peer) = hosts::find_peer_with_session_mismatch(running) {
         return DoctorCheck::Reachability
             .skip(format!("traffic from {peer} arrives but is meant for another daemon (see duplicates)"));
     }
@@ -50,7 +50,7 @@ fn evaluate_reachability(
                 format!("isolated: the last datagram from a peer arrived {} ago", units::format_age(age)),
                 open_ports_command(port),
             ),
-            None if receives_only_replies(checkup, status) => DoctorCheck::Reachability.fail(
+            None if is_behind_stateful_firewall(checkup, status) => DoctorCheck::Reachability.fail(
                 format!(
                     "seed hosts reply, but traffic they initiate does not arrive: UDP port {port} is blocked on \
                      this host"
@@ -68,12 +68,12 @@ fn evaluate_reachability(
             open_ports_command(port),
         ),
         (0, _, _) => {
-            let (reply_verb, initiate_phrase) =
+            let (reply_verb, initiator_clause) =
                 if responding_count == 1 { ("replies", "it initiates") } else { ("reply", "they initiate") };
             let names = names(Reachability::OnlyAnswers);
             DoctorCheck::Reachability.fail(
                 format!(
-                    "{names} {reply_verb}, but traffic {initiate_phrase} does not arrive: UDP port {port} is blocked on this \
+                    "{names} {reply_verb}, but traffic {initiator_clause} does not arrive: UDP port {port} is blocked on this \
                  host"
                 ),
                 open_ports_command(port),
@@ -103,7 +103,7 @@ fn evaluate_reachability(
 
 /// Detects a stateful firewall: it admits the welcome, which is a reply, but blocks all later traffic to the gossip
 /// port.
-fn receives_only_replies(checkup: &Checkup, status: &DaemonStatus) -> bool {
+fn is_behind_stateful_firewall(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let has_seed_reply = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
     has_seed_reply && (status.isolated || status.up_seconds >= JOIN_GRACE_SECONDS)
 }
@@ -148,8 +148,8 @@ struct SeedFixContext<'a> {
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
 fn mkdir_command_prefix(file: &Path) -> String {
-    let missing = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
-    missing.map_or_else(String::new, |dir| format!("mkdir -p {} && ", shell::quote_path(dir)))
+    let missing_dir = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
+    missing_dir.map_or_else(String::new, |dir| format!("mkdir -p {} && ", shell::quote_path(dir)))
 }
 
 fn evaluate_seeds(
@@ -179,8 +179,9 @@ fn evaluate_seeds(
         }
     };
     let Some(first) = failing_seeds.first() else { return DoctorCheck::Seeds.ok(summary) };
-    let is_all_silent = responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
-    if is_all_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
+    let are_all_seeds_silent =
+        responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
+    if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
         let (port, second_port) = (status.port, status.port.saturating_add(1));
         return DoctorCheck::Seeds.fail(
             format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked"),
@@ -190,7 +191,7 @@ fn evaluate_seeds(
     let problems = abbreviated_list(
         failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect(),
     );
-    let (message, fix) = (format!("{summary}: {problems}"), fix_for_seed(first, context));
+    let (message, fix) = (format!("{summary}: {problems}"), suggest_seed_fix(first, context));
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
 }
 
@@ -228,7 +229,7 @@ fn explain_silent_seed(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     }
 }
 
-fn fix_for_seed(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String {
+fn suggest_seed_fix(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String {
     let SeedFixContext {
         reload_daemon_command,
         start_command,

@@ -33,7 +33,7 @@ struct SensorState {
     /// The first problem that the daemon reports for the programs that do run.
     custom_metrics_error: Option<String>,
     /// The helpers run as systemd units.
-    is_service: bool,
+    helpers_run_under_systemd: bool,
     /// The daemon starts its own helpers. A system daemon does not.
     is_user_daemon: bool,
 }
@@ -43,7 +43,8 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     let local_host = running.table.hosts.iter().find(|host| host.id == running.table.own);
     let machine = LocalMachine::new(Path::new("/proc"), SystemdSlice::Host);
     let dir = input.files.settings.with_file_name("facts.d");
-    let rejection = |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
+    let check_script =
+        |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
     let is_custom_root = running.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     evaluate_sensors(&SensorState {
         has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
@@ -52,9 +53,9 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
         gpu_problems: local_host.map(Gpus::problems).unwrap_or_default(),
         lacks_nvidia_persistenced: Path::new("/proc/driver/nvidia/version").exists()
             && !processes::is_running(NVIDIA_PERSISTENCED_NAME),
-        rejected_scripts: programs::list_programs(&dir).into_iter().filter_map(rejection).collect(),
+        rejected_scripts: programs::list_programs(&dir).into_iter().filter_map(check_script).collect(),
         custom_metrics_error: local_host.and_then(crate::facts::custom_error_of),
-        is_service: input.daemon_scope == DaemonScope::System && has_systemd(),
+        helpers_run_under_systemd: input.daemon_scope == DaemonScope::System && has_systemd(),
         is_user_daemon: input.daemon_scope == DaemonScope::User,
     })
 }
@@ -87,7 +88,7 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         );
     }
     if state.has_gpus && advertised_gpus.list.is_empty() {
-        let fix = if state.is_service {
+        let fix = if state.helpers_run_under_systemd {
             "systemctl start peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
         } else if !state.is_user_daemon {
             "without systemd, start the GPU sensor at each boot: su -s /bin/sh peermon -c 'setsid -f peermon sense'"
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn fix_suggests_peermon_sense_only_for_system_daemon() {
+    fn sense_command_is_suggested_only_for_system_daemon() {
         let fix = |is_user_daemon| {
             evaluate_sensors(&SensorState { advertised_gpus: None, is_user_daemon, ..healthy_state() }).fix.unwrap()
         };

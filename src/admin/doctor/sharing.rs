@@ -7,7 +7,7 @@ use crate::cli::settings::shared_network_hint;
 use crate::os::process::privileges;
 
 /// The finding that replaces `check`, if a shared network is selected and the check assumes control of the daemon.
-pub(crate) fn replace_check(input: &DoctorInput, check: DoctorCheck) -> Option<Finding> {
+pub(crate) fn shared_network_finding(input: &DoctorInput, check: DoctorCheck) -> Option<Finding> {
     let owner = input.selected_daemon.shared_network_owner()?;
     match (check, &input.running) {
         (DoctorCheck::Daemon, Err(error)) => {
@@ -24,7 +24,7 @@ pub(crate) fn replace_check(input: &DoctorInput, check: DoctorCheck) -> Option<F
 
 /// The additional finding of a user who has run `peermon net join`.
 pub(crate) fn check_membership(input: &DoctorInput) -> Option<Finding> {
-    let owner = input.joined_owner.as_deref()?;
+    let owner = input.joined_network_owner.as_deref()?;
     let finding = |verdict, message, fix| Some(Finding { check: "sharing", verdict, message, fix });
     let Some(uid) = privileges::uid_of_user(owner) else {
         let fix = "use a host of that network, or run peermon net leave".to_owned();
@@ -42,7 +42,7 @@ pub(crate) fn check_membership(input: &DoctorInput) -> Option<Finding> {
             Some(fix),
         );
     }
-    match input.environment.daemon_variable() {
+    match input.environment.daemon_env_var_name() {
         Some(variable) if input.selected_daemon.shared_network_owner() != Some(owner) => finding(
             CheckVerdict::Warn,
             format!("you joined the network of {owner}, but {variable} selects another daemon"),

@@ -32,18 +32,18 @@ pub(super) fn find_state_dir_problem(input: &DoctorInput) -> Option<(String, Str
 fn diagnose_state_dir(dir: &Path, uid: u32) -> Option<(&'static str, String)> {
     // The daemon creates the directory when it first saves.
     let (dir, metadata) = dir.ancestors().find_map(|dir| Some((dir, fs::metadata(dir).ok()?)))?;
-    let (file_system, quoted) = (statvfs(dir).ok()?, shell::quote_path(dir));
+    let (file_system, quoted_dir) = (statvfs(dir).ok()?, shell::quote_path(dir));
     let free_bytes = u128::from(file_system.blocks_available()) * u128::from(file_system.fragment_size());
     // Some file systems report no size or no inode count.
     let is_full = (file_system.blocks() > 0 && free_bytes < FREE_BYTES_MIN)
         || (file_system.files() > 0 && file_system.files_available() == 0);
     let write_bits = if metadata.uid() == uid { 0o200 } else { 0o022 };
     if file_system.flags().contains(FsFlags::ST_RDONLY) {
-        Some(("is read-only", format!("remount it read-write; findmnt -T {quoted} shows the file system")))
+        Some(("is read-only", format!("remount it read-write; findmnt -T {quoted_dir} shows the file system")))
     } else if is_full {
-        Some(("is full", format!("free some disk space; see df -h {quoted} and df -i {quoted}")))
+        Some(("is full", format!("free some disk space; see df -h {quoted_dir} and df -i {quoted_dir}")))
     } else if uid != 0 && metadata.mode() & write_bits == 0 {
-        Some(("is not writable", format!("give the daemon's user write access; see ls -ld {quoted}")))
+        Some(("is not writable", format!("give the daemon's user write access; see ls -ld {quoted_dir}")))
     } else {
         None
     }

@@ -23,11 +23,11 @@ pub(super) fn cell(field: &Field, host: &HostView) -> String {
         Value::Text(text) => escape_to_ascii(&text),
         Value::TextList(texts) => texts.join(" "),
         Value::Labels(labels) => labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
-        Value::Amounts(amounts) => format_named_amounts(amounts, |bytes| bytes.to_string()),
-        Value::Devices(gpus) => gpus.iter().map(format_gpu).collect::<Vec<_>>().join(" "),
+        Value::NamedByteCounts(amounts) => format_name_value_pairs(amounts, |bytes| bytes.to_string()),
+        Value::GpuList(gpus) => gpus.iter().map(format_gpu).collect::<Vec<_>>().join(" "),
         Value::Facts(facts) => facts.iter().map(format_custom_metric).collect::<Vec<_>>().join(" "),
         Value::Flag(flag) => flag.to_string(),
-        Value::Number(number) => match field.unit.stored_per_displayed_unit() {
+        Value::Number(number) => match field.unit.display_divisor() {
             1 => number.to_string(),
             steps => (number as f64 / f64::from(steps)).to_string(),
         },
@@ -50,7 +50,7 @@ pub(super) fn format_custom_metric((key, value): &(String, Option<CustomValue>))
 }
 
 /// `scratch=NUMBER` for each entry. An unknown value has no number.
-pub(super) fn format_named_amounts(
+pub(super) fn format_name_value_pairs(
     amounts: Vec<(String, Option<u64>)>,
     format_number: impl Fn(u64) -> String,
 ) -> String {

@@ -16,29 +16,29 @@ pub struct GpuSelection {
 }
 
 impl GpuSelection {
-    /// Selects `count` free GPUs that match `request`, or all of them. Those in the slot mask `granted` come first.
+    /// Selects `count` free GPUs that match `request`, or all of them. Those in the slot mask `granted_gpu_mask` come first.
     #[must_use]
-    pub fn new(host: &HostView, request: Option<&GpuRequest>, count: Option<usize>, granted: u32) -> Self {
+    pub fn new(host: &HostView, request: Option<&GpuRequest>, count: Option<usize>, granted_gpu_mask: u32) -> Self {
         let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;
         let matching_gpu_mask = request.map_or(u32::MAX, |request| request.matching_gpu_mask(host));
         let is_gpu_in_mask = |mask: u32, gpu: &Gpu| mask & (1 << gpu.slot) != 0;
         let is_usable = |gpu: &&Gpu| {
-            is_gpu_in_mask(granted, gpu) || is_gpu_in_mask(matching_gpu_mask, gpu) && gpu.free == Some(true)
+            is_gpu_in_mask(granted_gpu_mask, gpu) || is_gpu_in_mask(matching_gpu_mask, gpu) && gpu.free == Some(true)
         };
-        let mut usable: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
-        usable.sort_by_key(|gpu| (!is_gpu_in_mask(granted, gpu), gpu.vendor as u8));
+        let mut usable_gpus: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
+        usable_gpus.sort_by_key(|gpu| (!is_gpu_in_mask(granted_gpu_mask, gpu), gpu.vendor as u8));
         // Each vendor numbers its devices separately.
-        let vendor = usable.first().map(|gpu| gpu.vendor);
-        usable.retain(|gpu| Some(gpu.vendor) == vendor);
+        let vendor = usable_gpus.first().map(|gpu| gpu.vendor);
+        usable_gpus.retain(|gpu| Some(gpu.vendor) == vendor);
 
-        let count = count.unwrap_or(usable.len().max(1));
-        if usable.len() < count {
+        let count = count.unwrap_or(usable_gpus.len().max(1));
+        if usable_gpus.len() < count {
             // On a host without GPUs, the slots are CPU processes.
             let selection_warning =
                 (!gpus.is_empty()).then_some("it has fewer free GPUs than slots; use -s gpus or --gpu N");
             return Self { devices: (0..count).collect(), selection_warning };
         }
-        let mut devices: Vec<usize> = usable[..count].iter().map(|gpu| gpu.index).collect();
+        let mut devices: Vec<usize> = usable_gpus[..count].iter().map(|gpu| gpu.index).collect();
         devices.sort_unstable();
         let has_uncertain_gpu_numbering = vendor == Some(GpuVendor::Nvidia)
             && gpus.iter().any(|gpu| gpu.vendor == GpuVendor::Nvidia && (gpu.mig || gpu.unusable.is_some()));

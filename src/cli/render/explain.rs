@@ -59,7 +59,7 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
     let load = reported_cores_if_capped(ranked)
         .map_or(load.clone(), |reported_cores| format!("{load} * {cores}/{reported_cores}"));
     let pending_load = units::format_hundredths(host.pending_hundredths.into());
-    let console_penalty = if UserPresence::is_avoided_for_console_user(host) { " + 1 (console in use)" } else { "" };
+    let console_penalty = if UserPresence::has_console_user_penalty(host) { " + 1 (console in use)" } else { "" };
     let memory = host.memory_available_mib;
     match *cost {
         Cost::Balanced { load_cost: crowding, memory_cost: scarcity } => {
@@ -94,30 +94,30 @@ fn reported_cores_if_capped(ranked: &RankedHost<'_>) -> Option<u32> {
 
 /// One line with the formula and, if it applies, a second about the limit on large hosts.
 fn describe_policy(policy: &Policy) -> String {
-    let tie_text = "are tied and ordered at random";
+    let tie_breaking_note = "are tied and ordered at random";
     match *policy {
         Policy::Balanced { tie_tolerance: delta } => {
-            let large_host_note = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
-            let large_host_note = if delta > 0.0 { large_host_note } else { "" };
+            let host_size_weighting_note = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
+            let host_size_weighting_note = if delta > 0.0 { host_size_weighting_note } else { "" };
             format!(
-                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {tie_text}.{large_host_note}"
+                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {tie_breaking_note}.{host_size_weighting_note}"
             )
         }
         Policy::Cpu { tie_tolerance: delta } => {
-            format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_text}.")
+            format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_breaking_note}.")
         }
         Policy::Memory { tie_tolerance_bytes: delta_bytes } => {
             let delta = units::format_bytes(delta_bytes);
-            format!("mem: available memory; more is better; amounts within {delta} {tie_text}.")
+            format!("mem: available memory; more is better; amounts within {delta} {tie_breaking_note}.")
         }
-        Policy::Random => format!("random: all hosts {tie_text}."),
+        Policy::Random => format!("random: all hosts {tie_breaking_note}."),
         Policy::Classic { key, .. } => {
             let key = match key {
                 ClassicPolicySortKey::Cpu => "cpu",
                 ClassicPolicySortKey::Memory => "mem",
                 ClassicPolicySortKey::Both => "floor(mem / (1 + cpu))",
             };
-            format!("classic: {key}, as in PeerMon 1.1; lower is better; equal costs {tie_text}.")
+            format!("classic: {key}, as in PeerMon 1.1; lower is better; equal costs {tie_breaking_note}.")
         }
     }
 }

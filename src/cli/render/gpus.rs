@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::table::{Alignment, Cell, Emphasis, format_filled_columns};
+use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
 use super::{ColourStyle, units};
 use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusableReason, GpuVendor, Gpus, drain_of, is_isolated};
 use crate::model::{HostState, HostView};
@@ -66,8 +66,9 @@ pub fn rows(host: &HostView) -> Vec<GpuRow> {
 pub fn rows_for_matching_gpus(host: &HostView, predicate: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
     let is_up = !matches!(host.state, HostState::Dead | HostState::Left);
     let Gpus { trouble: fault, list } = Gpus::from_host_including_unusable(host).filter(|_| is_up).unwrap_or_default();
-    let listed = list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated) && predicate(gpu));
-    listed.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
+    let listed_gpus =
+        list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated) && predicate(gpu));
+    listed_gpus.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
 }
 
 fn unavailable_reason(host: &HostView) -> Option<&'static str> {
@@ -158,7 +159,7 @@ pub fn format_table(rows: &[GpuRow], style: ColourStyle) -> String {
         "HOST" | "MODEL" | "STATE" | "USER" | "NOTE" => Alignment::Left,
         _ => Alignment::Right,
     };
-    format_filled_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment, style)
+    format_nonempty_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment, style)
 }
 
 fn state_emphasis(state: GpuState) -> Emphasis {

@@ -57,8 +57,8 @@ fn downsample(values: &[Option<u16>], max_points: usize) -> Vec<Option<u16>> {
 #[must_use]
 pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
     let line = |series: &MetricSeries| {
-        let peaks = if series.max.is_empty() { &series.mean } else { &series.max };
-        let max_value = peaks.iter().flatten().max().copied()?;
+        let peak_values = if series.max.is_empty() { &series.mean } else { &series.max };
+        let max_value = peak_values.iter().flatten().max().copied()?;
         let mean_values: Vec<u64> = series.mean.iter().flatten().map(|value| (*value).into()).collect();
         let (heading, unit) = heading_and_unit(&series.figure);
         let full_scale = if unit.is_empty() { max_value.max(1) } else { FULL_SCALE_PERCENT };
@@ -79,8 +79,8 @@ pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
 fn last_sample_age(span: &HistorySpan) -> Option<u64> {
     let steps_since_last_value =
         |series: &MetricSeries| Some(series.mean.len() - 1 - series.mean.iter().rposition(Option::is_some)?);
-    let steps_back = span.figures.iter().filter_map(steps_since_last_value).min()?;
-    Some(span.ended_seconds + steps_back as u64 * u64::from(span.step_seconds))
+    let steps_since_last_sample = span.figures.iter().filter_map(steps_since_last_value).min()?;
+    Some(span.ended_seconds + steps_since_last_sample as u64 * u64::from(span.step_seconds))
 }
 
 /// The history of one host: sparklines, a table of at most one screen, and its events.
@@ -191,7 +191,7 @@ pub fn csv(span: &HistorySpan) -> String {
 
 /// Describes what the daemon's history does not cover, if anything.
 #[must_use]
-pub fn short_history_warning(history: &HistoryReply, seconds: u64) -> Option<String> {
+pub fn incomplete_history_warning(history: &HistoryReply, seconds: u64) -> Option<String> {
     if history.without > 0 {
         return Some(format!("the history is full; {} hosts are not recorded", history.without));
     }

@@ -71,14 +71,14 @@ pub fn host(
 fn scheduling_rows(host: &HostView) -> Vec<(&'static str, String)> {
     let state = if host.state.is_available() { QueueState::from_host(host) } else { QueueState::default() };
     let policy = SchedulingPolicy::from_host(host).unwrap_or_default();
-    let amounts = |format: fn(u32) -> String, reserved: u32, set_aside: u32| {
+    let format_reserved_amounts = |format: fn(u32) -> String, reserved: u32, set_aside: u32| {
         let parts = [(reserved, "reserved"), (set_aside, "set aside")].into_iter().filter(|(amount, _)| *amount > 0);
         let parts: Vec<String> = parts.map(|(amount, state)| format!("{} {state}", format(amount))).collect();
         (!parts.is_empty()).then(|| parts.join(", "))
     };
     let rows = [
-        ("CPUs", amounts(|cpus| cpus.to_string(), state.reserved_cpus, state.set_aside_cpus)),
-        ("Memory", amounts(units::format_mib, state.reserved_memory_mib, state.set_aside_memory_mib)),
+        ("CPUs", format_reserved_amounts(|cpus| cpus.to_string(), state.reserved_cpus, state.set_aside_cpus)),
+        ("Memory", format_reserved_amounts(units::format_mib, state.reserved_memory_mib, state.set_aside_memory_mib)),
         ("Waiting", (state.waiting > 0).then(|| state.waiting.to_string())),
         ("GPUs per user", policy.max_gpus_per_user.map(|gpus| format!("at most {gpus}"))),
         ("Time limit", policy.max_job_time_seconds.map(|seconds| units::format_duration(seconds.into()))),

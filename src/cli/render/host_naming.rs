@@ -28,7 +28,7 @@ pub enum HostNameProblem {
     /// The launcher cannot distinguish the name from that of another chosen host.
     Ambiguous,
     /// The name means the local host everywhere, or is the name of the launcher's machine.
-    MeansLocalHost,
+    RefersToLocalHost,
     /// The name resolves to a different address.
     ResolvesElsewhere,
     /// The name does not resolve.
@@ -42,7 +42,7 @@ impl fmt::Display for HostNameProblem {
         f.write_str(match self {
             Self::Unsupported => "the launcher does not accept this name",
             Self::Ambiguous => "the launcher would confuse the name with another chosen host",
-            Self::MeansLocalHost => "the launcher treats this name as the local host",
+            Self::RefersToLocalHost => "the launcher treats this name as the local host",
             Self::ResolvesElsewhere => "the name resolves to a different address",
             Self::Unresolved => "the name does not resolve",
             Self::LookupTimedOut => "the name service does not answer",
@@ -97,78 +97,80 @@ fn short_name(name: &str) -> &str {
 }
 
 /// The name without a trailing dot.
-fn name_of(host: &HostView) -> &str {
+fn name_without_trailing_dot(host: &HostView) -> &str {
     let name = host.name.as_str();
     name.strip_suffix('.').unwrap_or(name)
 }
 
 /// The names that must resolve to their host for a launcher to find it.
 #[must_use]
-pub fn names_to_look_up(chosen: &[&HostView], format: HostfileFormat) -> BTreeSet<String> {
-    let names = chosen.iter().map(|host| name_of(host));
+pub fn names_to_look_up(chosen_hosts: &[&HostView], format: HostfileFormat) -> BTreeSet<String> {
+    let names = chosen_hosts.iter().map(|host| name_without_trailing_dot(host));
     names.flat_map(|name| [name, normalized_name(name, format)]).map(str::to_owned).collect()
 }
 
-/// How to write each of `chosen`, given all `known` hosts.
+/// How to write each of `chosen_hosts`, given all `known` hosts.
 #[must_use]
 pub fn host_entries(
-    chosen: &[&HostView],
+    chosen_hosts: &[&HostView],
     known_hosts: &[HostView],
     format: HostfileFormat,
     naming: HostNamingMode,
     context: &NameResolutionContext,
 ) -> Vec<HostfileEntry> {
     let mut name_counts: BTreeMap<String, u32> = BTreeMap::new();
-    for host in chosen {
-        *name_counts.entry(normalized_name(name_of(host), format).to_ascii_lowercase()).or_default() += 1;
+    for host in chosen_hosts {
+        *name_counts
+            .entry(normalized_name(name_without_trailing_dot(host), format).to_ascii_lowercase())
+            .or_default() += 1;
     }
-    let has_duplicate_name =
-        |host: &HostView| name_counts[&normalized_name(name_of(host), format).to_ascii_lowercase()] > 1;
+    let has_duplicate_name = |host: &HostView| {
+        name_counts[&normalized_name(name_without_trailing_dot(host), format).to_ascii_lowercase()] > 1
+    };
     let to_entry = |host: &&HostView| {
         let problem = match naming {
             HostNamingMode::Addresses => None,
             HostNamingMode::Names if has_duplicate_name(host) => {
-                syntax_problem(host, format).or(Some(HostNameProblem::Ambiguous))
+                find_name_syntax_problem(host, format).or(Some(HostNameProblem::Ambiguous))
             }
-            HostNamingMode::Names => {
-                syntax_problem(host, format).or_else(|| resolution_problem(host, known_hosts, format, context))
-            }
+            HostNamingMode::Names => find_name_syntax_problem(host, format)
+                .or_else(|| find_name_resolution_problem(host, known_hosts, format, context)),
         };
         let use_host_name = problem.is_none() || format == HostfileFormat::Slurm;
         let text = match naming {
-            HostNamingMode::Names if use_host_name => Some(name_of(host).to_owned()),
+            HostNamingMode::Names if use_host_name => Some(name_without_trailing_dot(host).to_owned()),
             HostNamingMode::Names => best_address_for(host, format),
             HostNamingMode::Addresses => advertised_address_for(host, format),
         };
         HostfileEntry { text, problem }
     };
-    chosen.iter().map(to_entry).collect()
+    chosen_hosts.iter().map(to_entry).collect()
 }
 
-fn syntax_problem(host: &HostView, format: HostfileFormat) -> Option<HostNameProblem> {
-    let normalized = normalized_name(name_of(host), format);
+fn find_name_syntax_problem(host: &HostView, format: HostfileFormat) -> Option<HostNameProblem> {
+    let normalized = normalized_name(name_without_trailing_dot(host), format);
     // Open MPI's node list encoding (regx) does not support underscores.
-    let is_unsupported =
-        format == HostfileFormat::OpenMpi && (OPEN_MPI_KEYWORDS.contains(&name_of(host)) || normalized.contains('_'));
+    let is_unsupported = format == HostfileFormat::OpenMpi
+        && (OPEN_MPI_KEYWORDS.contains(&name_without_trailing_dot(host)) || normalized.contains('_'));
     is_unsupported.then_some(HostNameProblem::Unsupported)
 }
 
-fn resolution_problem(
+fn find_name_resolution_problem(
     host: &HostView,
     known_hosts: &[HostView],
     format: HostfileFormat,
     context: &NameResolutionContext,
 ) -> Option<HostNameProblem> {
-    let name = name_of(host);
+    let name = name_without_trailing_dot(host);
     let same_name = |a: &str, b: &str| a.eq_ignore_ascii_case(b);
     let is_local_host = context.local_ids.contains(&host.id);
     let is_loopback_name = LOOPBACK_NAMES.iter().any(|local| same_name(short_name(name), local))
         || name.to_ascii_lowercase().ends_with(".localhost");
     if is_loopback_name && !host.address.is_loopback() {
-        return Some(HostNameProblem::MeansLocalHost);
+        return Some(HostNameProblem::RefersToLocalHost);
     }
     if same_name(short_name(name), short_name(&context.local_name)) {
-        return (!is_local_host).then_some(HostNameProblem::MeansLocalHost);
+        return (!is_local_host).then_some(HostNameProblem::RefersToLocalHost);
     }
     let is_host_address = |address: &IpAddr| host.address == *address || host.addresses.contains(address);
     let belongs_to_other_host = |address: &IpAddr| {
@@ -204,10 +206,10 @@ fn advertised_address_for(host: &HostView, format: HostfileFormat) -> Option<Str
 /// The best address of `host` that `format` can express: the advertised one, or else one of the other family.
 fn best_address_for(host: &HostView, format: HostfileFormat) -> Option<String> {
     let mut all_addresses = std::iter::once(&host.address).chain(&host.addresses);
-    let v4 = || std::iter::once(&host.address).chain(&host.addresses).find(|address| address.is_ipv4());
+    let find_ipv4_address = || std::iter::once(&host.address).chain(&host.addresses).find(|address| address.is_ipv4());
     let address = match format {
-        HostfileFormat::Mpich | HostfileFormat::Intel => v4(),
-        HostfileFormat::OpenMpi => v4().or_else(|| all_addresses.next()),
+        HostfileFormat::Mpich | HostfileFormat::Intel => find_ipv4_address(),
+        HostfileFormat::OpenMpi => find_ipv4_address().or_else(|| all_addresses.next()),
         _ => all_addresses.next(),
     };
     address.map(IpAddr::to_string)

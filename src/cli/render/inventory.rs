@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::json::node;
+use super::json::host_json_object;
 use crate::facts::{Gpus, drain_of};
 use crate::model::HostView;
 
@@ -21,8 +21,8 @@ const ANSIBLE_RESERVED_PREFIX: &str = "__ansible";
 
 /// Whether `host` has a label, fact or path name that the inventory must omit.
 #[must_use]
-pub fn has_reserved_keys(host: &HostView) -> bool {
-    node(host)
+pub fn has_ansible_reserved_keys(host: &HostView) -> bool {
+    host_json_object(host)
         .values()
         .filter_map(Value::as_object)
         .flat_map(Map::keys)
@@ -33,9 +33,9 @@ pub fn has_reserved_keys(host: &HostView) -> bool {
 #[must_use]
 pub fn format_inventory_json(hosts: &[HostView]) -> String {
     let mut groups: BTreeMap<String, Vec<&str>> = FIXED_GROUPS.map(|name| (name.to_owned(), Vec::new())).into();
-    let mut sorted: Vec<&HostView> = hosts.iter().collect();
-    sorted.sort_by_key(|host| &host.name);
-    for host in sorted {
+    let mut sorted_hosts: Vec<&HostView> = hosts.iter().collect();
+    sorted_hosts.sort_by_key(|host| &host.name);
+    for host in sorted_hosts {
         for group in groups_of(host) {
             groups.entry(group).or_default().push(host.name.as_str());
         }
@@ -54,7 +54,7 @@ pub fn host(host: Option<&HostView>) -> String {
 }
 
 fn variables(host: &HostView) -> Map<String, Value> {
-    node(host)
+    host_json_object(host)
         .into_iter()
         .map(|(name, value)| (VARIABLE_PREFIX.to_owned() + &name, mark_ansible_unsafe(value)))
         .collect()

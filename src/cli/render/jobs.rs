@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::fold::fold_host_names;
-use super::table::{Alignment, Cell, Emphasis, format_filled_columns};
+use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
 use super::{ColourStyle, UNTRUSTED_LINE_CHARS_MAX, escape_to_one_line, excerpt, units};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources};
@@ -22,7 +22,7 @@ const HEADINGS: [&str; 11] =
 
 /// What only the record of a detached job knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RecordDetails {
+pub struct DetachedJobDetails {
     /// The exit code, once the job has ended.
     pub exit_code: Option<i32>,
     /// Why the job is stalled or has ended. It replaces the reason for waiting.
@@ -45,7 +45,7 @@ pub struct JobRow<'a> {
     /// What every view shows.
     pub summary: &'a JobSummary,
     /// The details of a detached job of this user.
-    pub record: Option<&'a RecordDetails>,
+    pub record: Option<&'a DetachedJobDetails>,
 }
 
 impl<'a> From<&'a JobSummary> for JobRow<'a> {
@@ -60,8 +60,8 @@ impl JobRow<'_> {
     }
 
     fn reason(self) -> Option<String> {
-        let recorded = self.record.and_then(|record| record.reason.clone());
-        recorded.or_else(|| self.summary.reason.map(|reason| reason.to_string()))
+        let recorded_reason = self.record.and_then(|record| record.reason.clone());
+        recorded_reason.or_else(|| self.summary.reason.map(|reason| reason.to_string()))
     }
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
@@ -127,7 +127,7 @@ pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) ->
         "AGE" | "LIMIT" | "GPU IDLE" | "EXIT" => Alignment::Right,
         _ => Alignment::Left,
     };
-    format_filled_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment, style)
+    format_nonempty_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment, style)
 }
 
 fn state_emphasis(state: JobState) -> Emphasis {
@@ -196,7 +196,7 @@ pub fn format_totals(totals: &[UserTotals<'_>], style: ColourStyle) -> String {
     };
     let headings = ["USER", "RUNNING", "GPUS", "CPUS", "MEMORY", "WAITING", "GPUS REQUESTED"];
     let alignment = |heading: &str| if heading == "USER" { Alignment::Left } else { Alignment::Right };
-    format_filled_columns(headings, totals.iter().map(cells).collect(), alignment, style)
+    format_nonempty_columns(headings, totals.iter().map(cells).collect(), alignment, style)
 }
 
 /// Says what is missing from `list`, one sentence per cause. That about hidden names is the first.

@@ -120,9 +120,9 @@ impl Serialize for HostJson<'_> {
 
 /// One host with all its fields.
 #[must_use]
-pub fn node(host: &HostView) -> Map<String, serde_json::Value> {
+pub fn host_json_object(host: &HostView) -> Map<String, serde_json::Value> {
     match serde_json::to_value(HostJson { host, fields: &FIELDS }) {
-        Ok(serde_json::Value::Object(node)) => node,
+        Ok(serde_json::Value::Object(host_json_object)) => host_json_object,
         _ => Map::new(),
     }
 }
@@ -135,7 +135,7 @@ struct FieldValueJson<'a> {
 
 impl Serialize for FieldValueJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match (self.field.value(self.host), self.field.unit.stored_per_displayed_unit()) {
+        match (self.field.value(self.host), self.field.unit.display_divisor()) {
             (Value::Unknown, _) => serializer.serialize_unit(),
             // A reason may be in any script. Control characters were rejected when it was decoded.
             (Value::Text(text), _) if self.field.name == DRAIN_REASON_FIELD => serializer.serialize_str(&text),
@@ -144,8 +144,8 @@ impl Serialize for FieldValueJson<'_> {
             (Value::Labels(labels), _) => {
                 serializer.collect_map(labels.iter().map(|label| (label.key(), label.value())))
             }
-            (Value::Amounts(amounts), _) => serializer.collect_map(amounts),
-            (Value::Devices(gpus), _) => gpus.serialize(serializer),
+            (Value::NamedByteCounts(amounts), _) => serializer.collect_map(amounts),
+            (Value::GpuList(gpus), _) => gpus.serialize(serializer),
             (Value::Facts(facts), _) => serializer.collect_map(facts),
             (Value::Flag(flag), _) => serializer.serialize_bool(flag),
             (Value::Number(number), 1) => serializer.serialize_u64(number),

@@ -61,9 +61,13 @@ impl HostCountCheck {
 
     /// Counts live hosts, of which up to `max_down` may be missing. More are a warning, or critical as usual.
     #[must_use]
-    pub fn for_max_down(count: usize, total: usize, max_down: usize) -> Self {
-        let (usual, warning_threshold) = (Self::for_liveness(count, total), total.saturating_sub(max_down));
-        Self { warning_threshold, critical_threshold: usual.critical_threshold.min(warning_threshold), ..usual }
+    pub fn for_down_host_limit(count: usize, total: usize, max_down: usize) -> Self {
+        let (default_check, warning_threshold) = (Self::for_liveness(count, total), total.saturating_sub(max_down));
+        Self {
+            warning_threshold,
+            critical_threshold: default_check.critical_threshold.min(warning_threshold),
+            ..default_check
+        }
     }
 
     /// Counts eligible hosts against a required number.
@@ -84,21 +88,21 @@ impl HostCountCheck {
         }
     }
 
-    /// Formats the result line, which names the hosts that are `down` and the `problems` of the others.
+    /// Formats the result line, which names the hosts that are `down_hosts` and the `problems` of the others.
     #[must_use]
     pub fn format_line(
         &self,
         format: MonitoringFormat,
         state: MonitoringState,
-        down: &[&str],
+        down_hosts: &[&str],
         problems: &[(&HostName, Problem)],
     ) -> String {
         let Self { label, count, total, warning_threshold, critical_threshold } = self;
         let perf_data = format!("{label}={count};{warning_threshold}:;{critical_threshold}:;0;{total}");
-        let mut text = format!("{count} of {total} hosts {label}{}", format_list("down", down));
+        let mut text = format!("{count} of {total} hosts {label}{}", format_list("down", down_hosts));
         for severity in [Severity::Failing, Severity::Warning] {
-            let matching = problems.iter().filter(|(_, problem)| problem.severity == severity);
-            let entries: Vec<String> = matching.map(|(host, problem)| format!("{host} ({problem})")).collect();
+            let matching_problems = problems.iter().filter(|(_, problem)| problem.severity == severity);
+            let entries: Vec<String> = matching_problems.map(|(host, problem)| format!("{host} ({problem})")).collect();
             text += &format_list(severity.as_str(), &entries);
         }
         format_status_line(format, state, &text, Some(&perf_data))
@@ -106,11 +110,11 @@ impl HostCountCheck {
 }
 
 fn format_list(heading: &str, entries: &[impl Borrow<str>]) -> String {
-    let listed = entries[..entries.len().min(LISTED_HOSTS_MAX)].join(", ");
+    let listed_entries = entries[..entries.len().min(LISTED_HOSTS_MAX)].join(", ");
     match entries.len().saturating_sub(LISTED_HOSTS_MAX) {
         _ if entries.is_empty() => String::new(),
-        0 => format!("; {heading}: {listed}"),
-        remaining => format!("; {heading}: {listed} and {remaining} more"),
+        0 => format!("; {heading}: {listed_entries}"),
+        remaining => format!("; {heading}: {listed_entries} and {remaining} more"),
     }
 }
 

@@ -13,12 +13,12 @@ pub struct KeySetupCommands {
     pub reload_daemon: String,
 }
 
-/// Renders the status. `explain` describes a rejection reason, given its name.
+/// Renders the status. `explain_rejection` describes a rejection reason, given its name.
 #[must_use]
 pub fn status(
     status: &DaemonStatus,
     key_setup: &KeySetupCommands,
-    explain: impl Fn(&str) -> Option<&'static str>,
+    explain_rejection: impl Fn(&str) -> Option<&'static str>,
     style: ColourStyle,
 ) -> String {
     let mut rows = vec![row(
@@ -52,9 +52,9 @@ pub fn status(
     ));
     rows.push(row("hosts", &format_state_counts(status.hosts)));
     rows.push(row("last heard", &describe_last_contact(status)));
-    let traffic = |datagrams: u64, bytes: u64| format!("{datagrams} datagrams, {}", units::format_bytes(bytes));
-    rows.push(row("received", &traffic(status.datagrams_in, status.bytes_in)));
-    rows.push(row("sent", &traffic(status.datagrams_out, status.bytes_out)));
+    let format_traffic = |datagrams: u64, bytes: u64| format!("{datagrams} datagrams, {}", units::format_bytes(bytes));
+    rows.push(row("received", &format_traffic(status.datagrams_in, status.bytes_in)));
+    rows.push(row("sent", &format_traffic(status.datagrams_out, status.bytes_out)));
     let describe_count = |count: u64, if_zero: &str, suffix: &str| {
         if count == 0 { if_zero.to_owned() } else { format!("{count} {suffix}") }
     };
@@ -76,7 +76,7 @@ pub fn status(
             &format!("{} lines dropped because the log output was blocked", status.log_lines_dropped),
         ));
     }
-    rows.extend(rejected_datagram_rows(&status.rejects, explain));
+    rows.extend(rejected_datagram_rows(&status.rejects, explain_rejection));
     format_rows(&rows, &[Alignment::Left, Alignment::Left], style)
 }
 
@@ -179,7 +179,10 @@ fn describe_last_contact(status: &DaemonStatus) -> String {
     status.last_heard_hundredths.map_or("never".to_owned(), format_ago)
 }
 
-fn rejected_datagram_rows(rejects: &[RejectCount], explain: impl Fn(&str) -> Option<&'static str>) -> Vec<Vec<Cell>> {
+fn rejected_datagram_rows(
+    rejects: &[RejectCount],
+    explain_rejection: impl Fn(&str) -> Option<&'static str>,
+) -> Vec<Vec<Cell>> {
     if rejects.is_empty() {
         return vec![row("refused", "nothing")];
     }
@@ -187,7 +190,7 @@ fn rejected_datagram_rows(rejects: &[RejectCount], explain: impl Fn(&str) -> Opt
     for RejectCount { reason, count, last_sender } in rejects {
         let label = if rows.is_empty() { "refused" } else { "" };
         let sender = last_sender.map_or(String::new(), |sender| format!(", last from {sender}"));
-        let explanation = explain(reason).map_or(String::new(), |explanation| format!(": {explanation}"));
+        let explanation = explain_rejection(reason).map_or(String::new(), |explanation| format!(": {explanation}"));
         rows.push(row(label, &format!("{count} {}{sender}{explanation}", escape_to_ascii(reason))));
     }
     rows

@@ -23,11 +23,11 @@ pub fn columns(selected: &[Field], naming: HostNamingMode, hosts: &[HostView]) -
 fn default_columns(hosts: &[HostView]) -> Vec<Field> {
     let is_nonzero = |value: Value<'_>| match value {
         Value::Number(number) => number > 0,
-        Value::Devices(devices) => !devices.is_empty(),
+        Value::GpuList(devices) => !devices.is_empty(),
         _ => false,
     };
     let has_values =
-        |field: &Field| field.is_default_column_if_known && hosts.iter().any(|host| is_nonzero(field.value(host)));
+        |field: &Field| field.is_default_column_if_reported && hosts.iter().any(|host| is_nonzero(field.value(host)));
     let optional_columns: Vec<Field> = FIELDS.iter().filter(|field| has_values(field)).copied().collect();
     let mut columns: Vec<Field> = FIELDS.iter().filter(|field| field.is_default_column).copied().collect();
     columns.truncate(columns.len() - optional_columns.len());
@@ -118,7 +118,7 @@ pub fn format_plain(rows: &[Vec<String>]) -> String {
 }
 
 /// A table without the columns that are empty in every row. Empty if there are no rows.
-pub(super) fn format_filled_columns<const N: usize>(
+pub(super) fn format_nonempty_columns<const N: usize>(
     headings: [&str; N],
     rows: Vec<[Cell; N]>,
     alignment: impl Fn(&str) -> Alignment,
@@ -127,12 +127,16 @@ pub(super) fn format_filled_columns<const N: usize>(
     if rows.is_empty() {
         return String::new();
     }
-    let is_filled: [bool; N] = std::array::from_fn(|column| rows.iter().any(|row| !row[column].text.is_empty()));
-    let filled = |row: [Cell; N]| -> Vec<Cell> {
-        row.into_iter().zip(is_filled).filter_map(|(cell, is_filled)| is_filled.then_some(cell)).collect()
+    let is_column_nonempty: [bool; N] =
+        std::array::from_fn(|column| rows.iter().any(|row| !row[column].text.is_empty()));
+    let drop_empty_columns = |row: [Cell; N]| -> Vec<Cell> {
+        row.into_iter()
+            .zip(is_column_nonempty)
+            .filter_map(|(cell, is_column_nonempty)| is_column_nonempty.then_some(cell))
+            .collect()
     };
     let header = headings.map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading });
-    let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows).map(filled).collect();
+    let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows).map(drop_empty_columns).collect();
     let alignments: Vec<Alignment> = rows[0].iter().map(|heading| alignment(&heading.text)).collect();
     format_rows(&rows, &alignments, style)
 }
@@ -178,10 +182,10 @@ fn styled_text(cell: &Cell, style: ColourStyle) -> Cow<'_, str> {
 
 fn alignment_for(unit: Unit) -> Alignment {
     match unit {
-        Unit::Text | Unit::State | Unit::TextList | Unit::Labels | Unit::Flag | Unit::Amounts | Unit::Facts => {
+        Unit::Text | Unit::State | Unit::TextList | Unit::Labels | Unit::Flag | Unit::NamedByteCounts | Unit::Facts => {
             Alignment::Left
         }
-        Unit::Count | Unit::Jobs | Unit::JobsPerCore | Unit::Bytes | Unit::Age | Unit::Seconds | Unit::Devices => {
+        Unit::Count | Unit::Jobs | Unit::JobsPerCore | Unit::Bytes | Unit::Age | Unit::Seconds | Unit::GpuList => {
             Alignment::Right
         }
     }
@@ -196,7 +200,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
         Value::Flag(flag) => (if flag { "yes" } else { "no" }).to_owned(),
         Value::Number(number) => match field.unit {
             Unit::Jobs => units::format_hundredths(number),
-            Unit::JobsPerCore => format!("{:.2}", number as f64 / f64::from(field.unit.stored_per_displayed_unit())),
+            Unit::JobsPerCore => format!("{:.2}", number as f64 / f64::from(field.unit.display_divisor())),
             Unit::Bytes => units::format_bytes(number),
             Unit::Age => units::format_age(number),
             Unit::Seconds => units::format_duration(number),
@@ -206,15 +210,15 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
             | Unit::Labels
             | Unit::Flag
             | Unit::Count
-            | Unit::Amounts
-            | Unit::Devices
+            | Unit::NamedByteCounts
+            | Unit::GpuList
             | Unit::Facts => number.to_string(),
         },
         // No space, because spaces separate the entries.
-        Value::Amounts(amounts) => {
-            csv::format_named_amounts(amounts, |bytes| units::format_bytes(bytes).replace(' ', ""))
+        Value::NamedByteCounts(amounts) => {
+            csv::format_name_value_pairs(amounts, |bytes| units::format_bytes(bytes).replace(' ', ""))
         }
-        Value::Devices(_) => format_gpu_counts(host),
+        Value::GpuList(_) => format_gpu_counts(host),
         Value::Text(_) | Value::TextList(_) | Value::Labels(_) => csv::cell(field, host),
         Value::Facts(_) => custom_text_of(host).iter().map(csv::format_custom_metric).collect::<Vec<_>>().join(" "),
     };

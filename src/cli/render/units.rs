@@ -15,26 +15,30 @@ pub fn format_bytes(bytes: u64) -> String {
     if bytes < 1024 {
         return format!("{bytes} B");
     }
-    let tenths = |shift: u32| (u128::from(bytes) * 10 + (1 << (shift - 1))) >> shift;
+    let tenths_of_unit = |shift: u32| (u128::from(bytes) * 10 + (1 << (shift - 1))) >> shift;
     let (mut shift, mut unit) = (10, "KiB");
     for larger_unit in ["MiB", "GiB", "TiB"] {
-        if tenths(shift) < 10_240 {
+        if tenths_of_unit(shift) < 10_240 {
             break;
         }
         (shift, unit) = (shift + 10, larger_unit);
     }
     // Values with three integer digits need no decimals.
-    match tenths(shift) {
-        tenths @ 0..1000 => format!("{}.{} {unit}", tenths / 10, tenths % 10),
-        tenths => format!("{} {unit}", (tenths + 5) / 10),
+    match tenths_of_unit(shift) {
+        tenths_of_unit @ 0..1000 => format!("{}.{} {unit}", tenths_of_unit / 10, tenths_of_unit % 10),
+        tenths_of_unit => format!("{} {unit}", (tenths_of_unit + 5) / 10),
     }
 }
 
 /// An age, from hundredths of a second: `1.5 s`, then as [`format_duration`].
 pub fn format_age(hundredths: u64) -> String {
     // Round up, so that data never looks fresher than it is.
-    let tenths = hundredths.div_ceil(10);
-    if tenths < 1000 { format!("{}.{} s", tenths / 10, tenths % 10) } else { format_duration(hundredths / 100) }
+    let tenths_of_unit = hundredths.div_ceil(10);
+    if tenths_of_unit < 1000 {
+        format!("{}.{} s", tenths_of_unit / 10, tenths_of_unit % 10)
+    } else {
+        format_duration(hundredths / 100)
+    }
 }
 
 /// A span, from seconds, in its two largest units: `45 s`, `2 min 5 s`, `3 h 12 min`, `12 d 4 h`.

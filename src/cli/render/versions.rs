@@ -8,7 +8,7 @@ use crate::model::HostView;
 
 /// A version and the hosts that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RunningVersion {
+pub struct VersionGroup {
     /// The version as the hosts report it.
     pub software: String,
     /// Host names, sorted.
@@ -17,13 +17,13 @@ pub struct RunningVersion {
 
 /// Groups hosts by version, newest first.
 #[must_use]
-pub fn group_by_version(hosts: &[&HostView]) -> Vec<RunningVersion> {
-    let mut versions: Vec<RunningVersion> = Vec::new();
+pub fn group_by_version(hosts: &[&HostView]) -> Vec<VersionGroup> {
+    let mut versions: Vec<VersionGroup> = Vec::new();
     for host in hosts {
         let (software, name) = (host.software.to_string(), host.name.to_string());
         match versions.iter_mut().find(|version| version.software == software) {
             Some(version) => version.hosts.push(name),
-            None => versions.push(RunningVersion { software, hosts: vec![name] }),
+            None => versions.push(VersionGroup { software, hosts: vec![name] }),
         }
     }
     versions.iter_mut().for_each(|version| version.hosts.sort());
@@ -41,7 +41,7 @@ fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
 
 /// A line for each version.
 #[must_use]
-pub fn format_table(versions: &[RunningVersion]) -> String {
+pub fn format_table(versions: &[VersionGroup]) -> String {
     let mut rows = vec![["VERSION", "HOSTS", ""].map(str::to_owned).to_vec()];
     rows.extend(versions.iter().map(|version| {
         let names = fold_host_names(version.hosts.iter().map(String::as_str));
@@ -52,9 +52,8 @@ pub fn format_table(versions: &[RunningVersion]) -> String {
 
 /// `{"versions": [{"software": …, "hosts": […]}]}`.
 #[must_use]
-pub fn format_json(versions: &[RunningVersion]) -> String {
-    let to_json =
-        |version: &RunningVersion| serde_json::json!({ "software": version.software, "hosts": version.hosts });
+pub fn format_json(versions: &[VersionGroup]) -> String {
+    let to_json = |version: &VersionGroup| serde_json::json!({ "software": version.software, "hosts": version.hosts });
     let value = serde_json::json!({ "schema": 1, "versions": versions.iter().map(to_json).collect::<Vec<_>>() });
     format!("{value:#}\n")
 }

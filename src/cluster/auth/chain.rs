@@ -32,7 +32,7 @@ impl HashChain {
 
     /// The anchor published in the metadata: its sequence number and link.
     #[must_use]
-    pub fn initial_sequence_and_hash(&self) -> (u32, HashLink) {
+    pub fn anchor_sequence_and_hash(&self) -> (u32, HashLink) {
         (self.first_sequence, self.hashes[0])
     }
 
@@ -54,14 +54,14 @@ impl HashChain {
 
 /// The latest link that a host has disclosed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PublishedChainHash {
+pub struct DisclosedChainHash {
     /// The sequence number of the report that disclosed it.
     pub sequence: u32,
     /// The link.
     pub link: HashLink,
 }
 
-impl PublishedChainHash {
+impl DisclosedChainHash {
     /// The anchor in a host's metadata.
     #[must_use]
     pub fn from_signed_metadata(signed: &OriginProof) -> Self {
@@ -92,9 +92,9 @@ impl PublishedChainHash {
 /// A report's MAC, keyed with the next link, which only the owner knows so far.
 #[must_use]
 pub fn report_mac(next: &HashLink, report: &Report) -> [u8; 2] {
-    let head = [report.card.to_be_bytes(), report.version.sequence.to_be_bytes()].concat();
+    let header = [report.card.to_be_bytes(), report.version.sequence.to_be_bytes()].concat();
     let flags = [u8::from(report.not_offered)];
-    let mac = hash(&[b"peermon report 1", next, report.id.as_bytes(), &head, &flags, &report.quick.0]);
+    let mac = hash(&[b"peermon report 1", next, report.id.as_bytes(), &header, &flags, &report.quick.0]);
     [mac[0], mac[1]]
 }
 
@@ -117,8 +117,8 @@ mod tests {
     fn chain_hash_is_valid_only_for_its_report_and_session() {
         let keys = SessionKeys::generate([7; 32], true);
         let chain = HashChain::new(&keys, 5, 100);
-        let (sequence, link) = chain.initial_sequence_and_hash();
-        let mut published_hash = PublishedChainHash { sequence, link };
+        let (sequence, link) = chain.anchor_sequence_and_hash();
+        let mut published_hash = DisclosedChainHash { sequence, link };
         assert_eq!(chain.hashes_for_sequence(100), None);
         for sequence in [101, 102, 140, 1_000, 1_122] {
             let (link, _) = chain.hashes_for_sequence(sequence).unwrap();
@@ -130,12 +130,12 @@ mod tests {
                 None,
                 "wrong session"
             );
-            published_hash = PublishedChainHash { sequence, link };
+            published_hash = DisclosedChainHash { sequence, link };
         }
         assert_eq!(chain.hashes_for_sequence(1_123), None, "the chain is exhausted");
         let end = u64::from(sequence + HASH_CHAIN_LENGTH);
         assert!(published_hash.verify(keys.session(), end, &chain.last_hash()).is_some());
         assert!(published_hash.verify(keys.session(), end, &HashLink::default()).is_none());
-        assert_ne!(HashChain::new(&keys, 6, 100).initial_sequence_and_hash(), chain.initial_sequence_and_hash());
+        assert_ne!(HashChain::new(&keys, 6, 100).anchor_sequence_and_hash(), chain.anchor_sequence_and_hash());
     }
 }

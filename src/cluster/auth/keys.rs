@@ -21,7 +21,7 @@ pub struct SessionKeys {
 struct SessionSecret {
     bytes: Zeroizing<[u8; 32]>,
     /// None if this host does not sign its records.
-    signing: Option<SigningKey>,
+    ed25519_key: Option<SigningKey>,
 }
 
 /// A secret that only two hosts share.
@@ -33,12 +33,12 @@ impl SessionKeys {
     /// `signs_records` enables record signing.
     #[must_use]
     pub fn generate(entropy: [u8; 32], signs_records: bool) -> Self {
-        let signing = signs_records.then(|| SigningKey::from_bytes(&entropy));
-        let session = match &signing {
-            Some(signing) => SessionId::from_public_key(signing.verifying_key().as_bytes()),
+        let ed25519_key = signs_records.then(|| SigningKey::from_bytes(&entropy));
+        let session = match &ed25519_key {
+            Some(ed25519_key) => SessionId::from_public_key(ed25519_key.verifying_key().as_bytes()),
             None => SessionId::from_entropy(leading_u64(&hash(&[b"peermon plain session 1", &entropy]))),
         };
-        Self { session, secret: Arc::new(SessionSecret { bytes: Zeroizing::new(entropy), signing }) }
+        Self { session, secret: Arc::new(SessionSecret { bytes: Zeroizing::new(entropy), ed25519_key }) }
     }
 
     /// The session id.
@@ -50,7 +50,7 @@ impl SessionKeys {
     /// The public key, if this host signs its records.
     #[must_use]
     pub fn public_key(&self) -> Option<PublicKey> {
-        self.secret.signing.as_ref().map(|signing| signing.verifying_key().to_bytes())
+        self.secret.ed25519_key.as_ref().map(|ed25519_key| ed25519_key.verifying_key().to_bytes())
     }
 
     /// Derives a secret for `purpose` that only this host knows. The result is deterministic.
@@ -63,7 +63,7 @@ impl SessionKeys {
     /// key agreement, through the birational map; Thormarker showed that this is safe (IACR ePrint 2021/509).
     #[must_use]
     pub fn shared_secret(&self, key: &PublicKey) -> Option<SharedSecret> {
-        let signing_key = self.secret.signing.as_ref()?;
+        let signing_key = self.secret.ed25519_key.as_ref()?;
         let shared = sim_cache::cached_secret(signing_key.verifying_key().as_bytes(), key, || {
             match VerifyingKey::from_bytes(key) {
                 // This gives the same point as the Montgomery ladder, is also constant-time, and uses vector instructions
@@ -79,7 +79,7 @@ impl SessionKeys {
     }
 
     pub(super) fn sign(&self, message: &[u8]) -> Option<Signature> {
-        self.secret.signing.as_ref().map(|signing| signing.sign(message).to_bytes())
+        self.secret.ed25519_key.as_ref().map(|ed25519_key| ed25519_key.sign(message).to_bytes())
     }
 }
 
@@ -95,7 +95,7 @@ impl SharedSecret {
 impl From<SessionId> for SessionKeys {
     fn from(session: SessionId) -> Self {
         let bytes = Zeroizing::new(hash(&[b"guessed", &session.get().to_be_bytes()]));
-        Self { session, secret: Arc::new(SessionSecret { bytes, signing: None }) }
+        Self { session, secret: Arc::new(SessionSecret { bytes, ed25519_key: None }) }
     }
 }
 

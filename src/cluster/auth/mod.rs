@@ -16,7 +16,7 @@ mod keys;
 mod signed_bytes;
 mod sim_cache;
 
-pub use chain::{HASH_CHAIN_LENGTH, HashChain, PublishedChainHash, report_mac};
+pub use chain::{DisclosedChainHash, HASH_CHAIN_LENGTH, HashChain, report_mac};
 pub use keys::{SessionKeys, SharedSecret};
 pub use signed_bytes::{sign_metadata, sign_suspicion, verify_metadata, verify_suspicion};
 pub use sim_cache::enable_cache;

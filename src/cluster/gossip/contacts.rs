@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn new_host_connects_to_own_group_and_two_per_other_group() {
+    fn new_host_contacts_own_group_and_two_peers_per_other_group() {
         assert_eq!(complete_handshakes(&mut cluster_without_direct_peers(32)).len(), 31);
         let mut fixture = cluster_without_direct_peers(160);
         let local_group_peers = groups::group_members(&fixture.live_set.live_ids, fixture.id(0), 4).len() - 1;

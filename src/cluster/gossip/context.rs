@@ -11,7 +11,7 @@ use crate::model::{
     Aged, Departure, Destination, Endpoint, HostState, Message, NodeId, Record, RecordKind, Sender, Timestamp,
 };
 
-use super::state::expiry::Expiry;
+use super::state::expiry::ExpiryThresholds;
 use super::state::incarnation::IncarnationClock;
 use super::state::live_set::LiveSet;
 use super::state::roster::{Host, Roster};
@@ -64,10 +64,10 @@ impl GossipContext<'_> {
     }
 
     /// The age thresholds for `id`, which need not be in the table.
-    pub fn expiry_thresholds_of(&self, id: NodeId) -> Expiry {
+    pub fn expiry_thresholds_of(&self, id: NodeId) -> ExpiryThresholds {
         self.roster
             .get(id)
-            .map_or(Expiry { interval: self.live_set.median_interval }, |host| self.live_set.expiry(host))
+            .map_or(ExpiryThresholds { interval: self.live_set.median_interval }, |host| self.live_set.expiry(host))
     }
 
     /// Hosts at `address`, excluding `id` and the local host.
@@ -108,7 +108,7 @@ pub(crate) enum Effect {
     /// Log an event.
     LogEvent(Event),
     /// Another host may have used up our session's counters.
-    SessionAtRisk,
+    SessionMayBeExhausted,
     /// Replace the exhausted session, subject to a rate limit.
     ReplaceSession,
     /// Broadcast a record urgently.
@@ -124,19 +124,19 @@ pub(crate) enum Effect {
     /// Check whether a host is reachable.
     CheckReachability(NodeId),
     /// Discard our last contact with a suspect that responded but never refuted.
-    ExpireContact(NodeId),
+    ClearLastHeard(NodeId),
     /// A live host may be unable to hear us.
-    PeerMayNotHearUs(NodeId),
+    CheckOutboundReachability(NodeId),
     /// Sample the local metrics.
     TakeSample,
     /// Generate a new session.
     GenerateSession,
     /// Store a new local report or metadata.
-    StoreLocal(Record),
+    StoreLocalRecord(Record),
     /// Broadcast the local report routinely.
     BroadcastRoutineReport,
     /// Broadcast the local record of this kind urgently.
-    BroadcastLocal(RecordKind),
+    BroadcastLocalRecord(RecordKind),
     /// Broadcast the local report as a refutation.
     BroadcastRefutation,
     /// Send the local report to these peers and to our watchers. A report unknown to the watchers could later refute a

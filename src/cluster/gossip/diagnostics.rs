@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn host_counts_as_reachable_only_after_ping_it_requested() {
+    fn only_ping_with_matching_token_proves_inbound_reachability() {
         let fixture = Fixture::new(2);
         let (mut diagnostics, out) = start_test(&fixture, &[]);
         let [Effect::Send(_, Message::Inquire(Inquiry { token, suspect, .. })), Effect::SendHello(address)] = out[..]

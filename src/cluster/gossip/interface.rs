@@ -39,7 +39,7 @@ pub enum NodeInput {
     },
     /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
     /// amplification (`session::Session::should_send_hello_to_stale_peer`).
-    StrayDatagram {
+    UndecryptableDatagram {
         /// The source address, which may be spoofed.
         source: SocketAddr,
     },

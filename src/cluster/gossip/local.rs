@@ -13,7 +13,7 @@ use crate::model::{
 };
 
 use super::context::{Effect, Effects, GossipContext};
-use super::failure::liveness_report::{LivenessReply, LivenessRequests};
+use super::failure::liveness_report::{LivenessReply, PendingLivenessRequests};
 use super::state::incarnation::IncarnationClock;
 use super::{Event, Identity};
 
@@ -21,7 +21,7 @@ use super::{Event, Identity};
 const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// With a short T, the longest time between samples as a percentage of T. It leaves one sample between two reports.
-const SAMPLE_PERIOD_PERCENT_OF_REPORT: u32 = 60;
+const SAMPLE_PERIOD_PERCENT_OF_INTERVAL: u32 = 60;
 
 /// Burst limit for early reports, refilled at one per T.
 const EARLY_REPORT_BURST: u32 = 3;
@@ -45,7 +45,7 @@ const SESSION_CHANGE_COOLDOWN: Duration = Duration::from_secs(5);
 /// The reason for a sample, in ascending priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum SampleReason {
-    Early,
+    BetweenReports,
     LivenessRequest,
     Routine,
     Refutation,
@@ -62,7 +62,7 @@ pub(crate) struct LocalHost {
     /// See [`LocalHost::set_advertises_isolation`].
     advertises_isolation: bool,
     /// See [`LocalHost::end_isolation`].
-    isolation_ended_by: Option<NodeId>,
+    isolation_ending_peer: Option<NodeId>,
     identity: Identity,
     /// Version of the latest report.
     version: Version,
@@ -79,7 +79,7 @@ pub(crate) struct LocalHost {
     sample_window_end: Timestamp,
     early_report_rate_limit: TokenBucket,
     refutation_rate_limit: TokenBucket,
-    liveness_requests: LivenessRequests,
+    liveness_requests: PendingLivenessRequests,
     /// When a pending refutation may be sent.
     refutation_deadline: Option<Timestamp>,
     incarnation_increase_times: VecDeque<Timestamp>,
@@ -95,7 +95,7 @@ impl LocalHost {
             hash_chain: None,
             has_duplicate_id: false,
             advertises_isolation: false,
-            isolation_ended_by: None,
+            isolation_ending_peer: None,
             identity,
             version: Version { incarnation: wall_seconds, sequence: 0 },
             metadata_version: Version { incarnation: wall_seconds, sequence: 0 },
@@ -107,7 +107,7 @@ impl LocalHost {
             sample_window_end: now,
             early_report_rate_limit: TokenBucket::new(now, EARLY_REPORT_BURST, interval),
             refutation_rate_limit: TokenBucket::new(now, REFUTATION_BURST, REFUTATION_REFILL_INTERVAL),
-            liveness_requests: LivenessRequests::new(now),
+            liveness_requests: PendingLivenessRequests::new(now),
             refutation_deadline: None,
             incarnation_increase_times: VecDeque::new(),
             session_changed_at: now,
@@ -168,7 +168,7 @@ impl LocalHost {
         }
         if self.sample_window_start <= cx.now {
             self.schedule_sample(cx);
-            self.request_sample(SampleReason::Early, out);
+            self.request_sample(SampleReason::BetweenReports, out);
         }
         if self.refutation_deadline.is_some_and(|deadline| deadline <= cx.now)
             && self.refutation_rate_limit.try_take(cx.now)
@@ -187,9 +187,9 @@ impl LocalHost {
 
     /// Schedules the next sample. It may be up to a quarter early, unless that adds a sample before the next report.
     fn schedule_sample(&mut self, cx: &GossipContext) {
-        let sample_interval = (cx.settings.interval * SAMPLE_PERIOD_PERCENT_OF_REPORT / 100).min(SAMPLE_INTERVAL_MAX);
-        let remaining = self.next_report_at.since(cx.now).as_micros();
-        let remainder = remaining.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
+        let sample_interval = (cx.settings.interval * SAMPLE_PERIOD_PERCENT_OF_INTERVAL / 100).min(SAMPLE_INTERVAL_MAX);
+        let micros_until_report = self.next_report_at.since(cx.now).as_micros();
+        let remainder = micros_until_report.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
         let remainder = u64::try_from(remainder).map_or(sample_interval, Duration::from_micros);
         (self.sample_window_start, self.sample_window_end) =
             (cx.now.after(remainder.max(sample_interval - sample_interval / 4)), cx.now.after(sample_interval));
@@ -216,7 +216,7 @@ impl LocalHost {
     /// Stops marking reports because `member` was heard, and also sends it the next report directly. It may have got the
     /// marked report in a handshake, and all relays may be down.
     pub fn end_isolation(&mut self, member: NodeId, out: &mut Effects) {
-        self.isolation_ended_by = Some(member);
+        self.isolation_ending_peer = Some(member);
         self.set_advertises_isolation(false, out);
     }
 
@@ -237,7 +237,7 @@ impl LocalHost {
                     self.last_sample.is_some() && is_urgent && self.early_report_rate_limit.try_take(cx.now);
                 self.publish_sample(cx, sample, out);
                 out.push(if should_report_early {
-                    Effect::BroadcastLocal(RecordKind::Report)
+                    Effect::BroadcastLocalRecord(RecordKind::Report)
                 } else {
                     Effect::BroadcastRoutineReport
                 });
@@ -250,18 +250,18 @@ impl LocalHost {
                 }
             }
             Some(SampleReason::LivenessRequest) => self.publish_sample(cx, sample, out),
-            Some(SampleReason::Early) if is_urgent && self.early_report_rate_limit.try_take(cx.now) => {
+            Some(SampleReason::BetweenReports) if is_urgent && self.early_report_rate_limit.try_take(cx.now) => {
                 self.publish_sample(cx, sample, out);
                 // Postpone the routine report only halfway, so that a cluster-wide job start does not synchronise the
                 // hosts.
                 self.next_report_at = cx.now.after((cx.settings.interval + self.next_report_at.since(cx.now)) / 2);
-                out.push(Effect::BroadcastLocal(RecordKind::Report));
+                out.push(Effect::BroadcastLocalRecord(RecordKind::Report));
             }
-            Some(SampleReason::Early) | None => {}
+            Some(SampleReason::BetweenReports) | None => {}
         }
         let has_current_sample = self.last_sample.is_some() && self.pending_sample.is_none();
         if has_current_sample && std::mem::take(&mut self.is_metadata_pending) {
-            out.push(Effect::BroadcastLocal(RecordKind::Card));
+            out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
         }
     }
 
@@ -274,7 +274,7 @@ impl LocalHost {
             self.is_metadata_pending |= !is_first_sample;
         }
         self.build_report(cx, out);
-        out.extend(self.isolation_ended_by.take().map(|member| Effect::SendReport(vec![member])));
+        out.extend(self.isolation_ending_peer.take().map(|member| Effect::SendReport(vec![member])));
     }
 
     /// Builds a report from the latest sample. The version increases even if the metrics are unchanged, because it
@@ -292,11 +292,10 @@ impl LocalHost {
         self.version = version;
         let metadata_sequence = self.metadata_version.sequence;
         let mut report = Report { id: self.id, version, card: metadata_sequence, not_offered, link: None, quick: body };
-        let hash_chain_values =
+        let chain_links =
             self.hash_chain.as_ref().and_then(|(_, hash_chain)| hash_chain.hashes_for_sequence(version.sequence));
-        report.link =
-            hash_chain_values.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
-        out.push(Effect::StoreLocal(Record::Report(report)));
+        report.link = chain_links.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
+        out.push(Effect::StoreLocalRecord(Record::Report(report)));
         out.extend(
             Some(self.liveness_requests.take_waiting_peers())
                 .filter(|waiting| !waiting.is_empty())
@@ -337,7 +336,7 @@ impl LocalHost {
             self.hash_chain = self.keys.public_key().map(|_| new_chain());
         }
         let signed = self.keys.public_key().zip(self.hash_chain.as_ref()).map(|(key, (_, hash_chain))| {
-            let (base, anchor) = hash_chain.initial_sequence_and_hash();
+            let (base, anchor) = hash_chain.anchor_sequence_and_hash();
             Box::new(OriginProof { key, base, anchor, signature: [0; 64] })
         });
         let identity = &self.identity;
@@ -355,7 +354,7 @@ impl LocalHost {
             slow: self.last_sample.as_ref().map_or(&identity.encoded_metadata, |last_sample| &last_sample.slow).clone(),
         };
         sign_metadata(&self.keys, &mut metadata);
-        out.push(Effect::StoreLocal(Record::Card(Box::new(metadata))));
+        out.push(Effect::StoreLocalRecord(Record::Card(Box::new(metadata))));
     }
 
     /// Handles a received record about the local host.
@@ -395,7 +394,7 @@ impl LocalHost {
                 if last_report_at.is_none_or(|highest_peer_incarnation| highest_peer_incarnation <= created_at) {
                     self.refutation_deadline = Some(self.refutation_rate_limit.next_token_time().max(cx.now));
                     self.tick(cx, rng, out);
-                    out.push(Effect::PeerMayNotHearUs(suspicion.by));
+                    out.push(Effect::CheckOutboundReachability(suspicion.by));
                 }
             }
         }
@@ -484,8 +483,8 @@ impl LocalHost {
     /// Recovers from a start with the wall clock far ahead, which makes peers reject our records. Takes a new id and an
     /// incarnation in line with theirs.
     pub fn align_incarnation_with_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
-        let others = cx.roster.iter().filter(|(id, _)| *id != self.id);
-        let highest_peer_incarnation = others
+        let other_hosts = cx.roster.iter().filter(|(id, _)| *id != self.id);
+        let highest_peer_incarnation = other_hosts
             .map(|(_, host)| host.metadata_version().incarnation)
             .max()
             .filter(|highest_peer_incarnation| *highest_peer_incarnation > 0);
@@ -523,7 +522,7 @@ impl LocalHost {
             identity.endpoint.salt = self.identity.endpoint.salt;
             self.identity = identity;
             self.renew_metadata(cx, out);
-            return out.push(Effect::BroadcastLocal(RecordKind::Card));
+            return out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
         }
         self.identity = identity;
         self.adopt_endpoint_id(cx, out);
@@ -566,7 +565,7 @@ impl LocalHost {
             .filter(|(chain_incarnation, _)| *chain_incarnation == version.incarnation)
             .map(|(_, hash_chain)| hash_chain);
         let end = hash_chain.map(|hash_chain| {
-            version.sequence = hash_chain.initial_sequence_and_hash().0.saturating_add(HASH_CHAIN_LENGTH);
+            version.sequence = hash_chain.anchor_sequence_and_hash().0.saturating_add(HASH_CHAIN_LENGTH);
             hash_chain.last_hash()
         });
         self.version = version;

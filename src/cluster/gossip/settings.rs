@@ -44,19 +44,19 @@ pub struct Settings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProtocolMechanism {
     /// Send directly to every host, without relays.
-    Groups,
+    RelayGroups,
     /// Relay without batching.
-    Holding,
+    RelayBatching,
     /// Choose new relays and repair peers every time.
-    StayingRelays,
+    StableRelays,
     /// Do not request overdue reports.
-    Looks,
+    OverdueReportRequests,
     /// Compare digests only during the initial sync.
-    Comparisons,
+    PeriodicDigestSync,
     /// Disable the failure detector.
-    Watching,
+    FailureDetection,
     /// Use five watchers instead of three.
-    FewWatchers,
+    ReducedWatcherCount,
 }
 
 impl Settings {

@@ -22,7 +22,7 @@ const REPLY_CHUNKS_PER_STEP_MAX: usize = 8;
 
 /// Unanswered requests after which a peer counts as silent, and silent peers after which backfill stops.
 const UNANSWERED_REQUESTS_MAX: u8 = 3;
-const SILENT_PEERS_MAX: u8 = 5;
+const UNRESPONSIVE_PEERS_MAX: u8 = 5;
 
 /// Complete answers after which backfill stops. A gap that is still open then was probably a cluster-wide outage.
 const COMPLETE_REPLIES_MAX: usize = 32;
@@ -48,11 +48,11 @@ pub(super) struct HistoryGap {
     /// Whether the current peer has sent new data since the last request.
     has_new_data: bool,
     /// Whether the current peer has sent any new data.
-    peer_supplied_data: bool,
+    has_peer_sent_data: bool,
     /// Whether the current peer has sent its last piece.
     is_finished: bool,
     unanswered_requests: u8,
-    silent_peer_count: u8,
+    unresponsive_peer_count: u8,
     /// Peers that have sent all they have.
     complete_reply_count: usize,
 }
@@ -100,17 +100,17 @@ impl BackfilledRange {
 impl HistoryGap {
     /// Returns `None` if the range holds no complete cell or too many ranges are backfilled already.
     pub fn from_step_range(from: u64, to: u64, backfilled: &[BackfilledRange]) -> Option<Self> {
-        let has_aggregate = (to / STEPS_PER_AGGREGATE as u64) > from.div_ceil(STEPS_PER_AGGREGATE as u64);
-        (has_aggregate && backfilled.len() < BACKFILLED_RANGES_MAX).then_some(Self {
+        let spans_full_aggregate = (to / STEPS_PER_AGGREGATE as u64) > from.div_ceil(STEPS_PER_AGGREGATE as u64);
+        (spans_full_aggregate && backfilled.len() < BACKFILLED_RANGES_MAX).then_some(Self {
             from,
             to,
             peer: None,
             cursor: START_CURSOR,
             has_new_data: false,
-            peer_supplied_data: false,
+            has_peer_sent_data: false,
             is_finished: false,
             unanswered_requests: 0,
-            silent_peer_count: 0,
+            unresponsive_peer_count: 0,
             complete_reply_count: 0,
         })
     }
@@ -136,14 +136,14 @@ impl History {
                 peer: Some(*next),
                 cursor: START_CURSOR,
                 unanswered_requests: 0,
-                peer_supplied_data: false,
+                has_peer_sent_data: false,
                 is_finished: false,
-                silent_peer_count: gap.silent_peer_count + 1,
+                unresponsive_peer_count: gap.unresponsive_peer_count + 1,
                 ..gap
             };
         }
         self.gap = Some(gap).filter(|gap| {
-            gap.silent_peer_count <= SILENT_PEERS_MAX
+            gap.unresponsive_peer_count <= UNRESPONSIVE_PEERS_MAX
                 && gap.complete_reply_count < live_peers.len().min(COMPLETE_REPLIES_MAX)
         });
         self.gap?;
@@ -253,8 +253,8 @@ impl History {
                 .copied()
                 .filter(|_| cell >= host_buffers.first_step / STEPS_PER_AGGREGATE as u64 && !is_backfilled(cell))
         };
-        let is_known = |cell: &u64| local_aggregate(*cell).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
-        let (first, last) = (aggregates.clone().find(is_known)?, aggregates.rev().find(is_known)?);
+        let has_local_value = |cell: &u64| local_aggregate(*cell).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
+        let (first, last) = (aggregates.clone().find(has_local_value)?, aggregates.rev().find(has_local_value)?);
         let departure_code = match host_buffers.state {
             RecordedState::Left => 1_u8,
             RecordedState::Dead => 2,
@@ -295,11 +295,11 @@ impl History {
             let column = read_column(&mut reader)?;
             if let Some(from) = self.fill_gap_from_column(now, gap, &column) {
                 has_new_data = true;
-                let existing = self
+                let existing_range = self
                     .backfilled_ranges
                     .iter_mut()
                     .find(|range| range.to == gap.to && range.by == sender_name.as_str());
-                match existing {
+                match existing_range {
                     Some(range) => range.from = range.from.min(from),
                     None => {
                         self.backfilled_ranges.push(BackfilledRange { by: sender_name.to_string(), from, to: gap.to })
@@ -307,19 +307,19 @@ impl History {
                 }
             }
         }
-        let (is_complete, peer_supplied_data) = (is_last || next <= cursor, gap.peer_supplied_data || has_new_data);
+        let (is_complete, has_peer_sent_data) = (is_last || next <= cursor, gap.has_peer_sent_data || has_new_data);
         let has_new_data = gap.has_new_data || has_new_data;
         self.gap = if is_complete {
-            let remaining = if peer_supplied_data { self.remaining_gap(gap) } else { Some(gap) };
+            let remaining = if has_peer_sent_data { self.remaining_gap(gap) } else { Some(gap) };
             // Move on to the next peer without counting this one as silent.
             remaining.map(|remaining| HistoryGap {
                 is_finished: true,
-                silent_peer_count: gap.silent_peer_count.saturating_sub(1),
+                unresponsive_peer_count: gap.unresponsive_peer_count.saturating_sub(1),
                 complete_reply_count: gap.complete_reply_count + 1,
                 ..remaining
             })
         } else {
-            Some(HistoryGap { cursor: next, has_new_data, peer_supplied_data, ..gap })
+            Some(HistoryGap { cursor: next, has_new_data, has_peer_sent_data, ..gap })
         };
         Ok(())
     }
@@ -328,8 +328,8 @@ impl History {
     /// cell boundaries of two daemons differ.
     fn remaining_gap(&self, gap: HistoryGap) -> Option<HistoryGap> {
         const STEPS: u64 = STEPS_PER_AGGREGATE as u64;
-        let oldest = (self.step / STEPS + 1).saturating_sub(self.aggregate_count as u64);
-        let aggregates = gap.from.div_ceil(STEPS).max(oldest) + 1..(gap.to / STEPS).saturating_sub(1);
+        let oldest_aggregate = (self.step / STEPS + 1).saturating_sub(self.aggregate_count as u64);
+        let aggregates = gap.from.div_ceil(STEPS).max(oldest_aggregate) + 1..(gap.to / STEPS).saturating_sub(1);
         let is_empty = |cell: &u64| {
             let mut columns = self.hosts.values().flat_map(|host_buffers| host_buffers.columns.iter().flatten());
             columns.all(|column| {

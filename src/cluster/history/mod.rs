@@ -180,15 +180,17 @@ impl History {
             self.record_host(&host);
         }
         self.mark_missing_hosts_dead();
-        let oldest = self.step.saturating_sub((self.aggregate_count * STEPS_PER_AGGREGATE) as u64);
+        let retention_start_step = self.step.saturating_sub((self.aggregate_count * STEPS_PER_AGGREGATE) as u64);
         // Short-lived hosts may be fake, so they expire early.
-        let newest = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
-        self.hosts.retain(|_, ring| ring.last_step >= if ring.is_old_enough_to_aggregate() { oldest } else { newest });
-        while self.events.front().is_some_and(|event| event.step < oldest) {
+        let recent_start_step = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
+        self.hosts.retain(|_, ring| {
+            ring.last_step >= if ring.is_old_enough_to_aggregate() { retention_start_step } else { recent_start_step }
+        });
+        while self.events.front().is_some_and(|event| event.step < retention_start_step) {
             self.events.pop_front();
         }
-        self.problem_events.retain(|event| event.step >= oldest);
-        self.backfilled_ranges.retain(|range| range.ends_after(oldest));
+        self.problem_events.retain(|event| event.step >= retention_start_step);
+        self.backfilled_ranges.retain(|range| range.ends_after(retention_start_step));
     }
 
     /// Marks hosts as dead that vanished while this daemon was down.
@@ -196,8 +198,10 @@ impl History {
         if self.step < self.startup_end_step {
             return;
         }
-        let latest = self.step.saturating_sub(STARTUP_STEPS);
-        for (id, ring) in self.hosts.iter_mut().filter(|(_, ring)| ring.state.is_alive() && ring.last_step < latest) {
+        let last_seen_cutoff = self.step.saturating_sub(STARTUP_STEPS);
+        for (id, ring) in
+            self.hosts.iter_mut().filter(|(_, ring)| ring.state.is_alive() && ring.last_step < last_seen_cutoff)
+        {
             let old_state = std::mem::replace(&mut ring.state, RecordedState::Dead);
             let (step, name) = (self.step, ring.name.clone());
             push_event(
@@ -285,10 +289,10 @@ impl History {
             events: Vec::new(),
             heard_from: self.backfilled_periods(now),
         };
-        let states = self.events.iter().map(|event| (event.host, to_lab_event(event, seconds_ago(event.step))));
+        let state_events = self.events.iter().map(|event| (event.host, to_lab_event(event, seconds_ago(event.step))));
         let problems =
             self.problem_events.iter().map(|event| (event.host, event.to_lab_event(seconds_ago(event.step))));
-        let events = states.chain(problems);
+        let events = state_events.chain(problems);
         match query {
             HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
             HistoryQuery::Host(name) => {
@@ -322,7 +326,7 @@ impl History {
     /// All hosts known at `step`.
     fn snapshot_at(&self, step: u64, ended_seconds: u64) -> Vec<HostHistory> {
         let last_event = |host: &NodeId| self.events.iter().rfind(|event| event.host == *host && event.step <= step);
-        let known = self.hosts.iter().filter(|(_, ring)| ring.first_step <= step);
+        let known_hosts = self.hosts.iter().filter(|(_, ring)| ring.first_step <= step);
         let host = |(id, ring): (&NodeId, &HostRingBuffers)| {
             // Before its first event, a host was in that event's previous state.
             let earliest_state = self
@@ -344,7 +348,7 @@ impl History {
                 day: HistorySpan::default(),
             }
         };
-        known.map(host).collect()
+        known_hosts.map(host).collect()
     }
 }
 

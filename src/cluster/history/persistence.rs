@@ -25,7 +25,7 @@ pub enum RestoreError {
     Damaged,
     /// Another version of peermon wrote the data.
     #[error("the file has format {0}, but this version of peermon reads format {FORMAT_VERSION}")]
-    Format(u64),
+    UnsupportedFormat(u64),
 }
 
 /// The part that every format has.
@@ -139,7 +139,7 @@ impl History {
     pub fn restore_from_bytes(self, now: Timestamp, bytes: &[u8], age: Duration) -> Result<Self, RestoreError> {
         let Header { form: version } = Reader::new(bytes).serde_value().map_err(|_| RestoreError::Damaged)?;
         if version != u64::from(FORMAT_VERSION) {
-            return Err(RestoreError::Format(version));
+            return Err(RestoreError::UnsupportedFormat(version));
         }
         let saved: SavedHistory = Reader::new(bytes).serde_value().map_err(|_| RestoreError::Damaged)?;
         if age.as_secs() >= STEP_DURATION.as_secs() * (self.aggregate_count * STEPS_PER_AGGREGATE) as u64 {
@@ -154,16 +154,17 @@ impl History {
         let column = |SavedColumn(bytes): SavedColumn| {
             let (recent, cells) = bytes.split_at_checked(RECENT_SAMPLE_COUNT)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
-            let fits = cells.is_empty() || cells.len() == saved.cells;
+            let has_expected_length = cells.is_empty() || cells.len() == saved.cells;
             let cells = resize_aggregate_buffer(&cells, saved.step, self.aggregate_count);
-            fits.then(|| Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, aggregates: cells })))?
+            has_expected_length
+                .then(|| Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, aggregates: cells })))?
         };
         let host = |host: SavedHost| {
             let mut host_buffers =
                 HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
             host_buffers.last_step = host.heard.clamp(host_buffers.first_step, saved.step);
-            let reopen = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
-            host_buffers.problems = host.problems.into_iter().map(reopen).collect();
+            let to_open_problem = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
+            host_buffers.problems = host.problems.into_iter().map(to_open_problem).collect();
             let columns = host_buffers.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
             for ((slot, saved), _) in
                 columns.filter(|(_, metric)| self.should_record_user_counts || *metric != Metric::Users)

@@ -66,7 +66,7 @@ pub(super) fn record_problem_changes(
     open_problems: &mut BTreeMap<String, OpenProblem>,
     log: &mut VecDeque<ProblemChange>,
 ) {
-    let mut push = |severity, reason| {
+    let mut log_change = |severity, reason| {
         push_event(log, ProblemChange { step, host: host.id, name: host.name.clone(), severity, reason })
     };
     for problem in Problem::list(host) {
@@ -79,13 +79,13 @@ pub(super) fn record_problem_changes(
             .insert(problem.name.clone(), current)
             .is_none_or(|previous| previous.severity != problem.severity)
         {
-            push(Some(problem.severity), problem.to_string());
+            log_change(Some(problem.severity), problem.to_string());
         }
     }
     open_problems.retain(|name, problem| {
         let has_ended = step >= problem.ends_at;
         if has_ended {
-            push(None, name.clone());
+            log_change(None, name.clone());
         }
         !has_ended
     });

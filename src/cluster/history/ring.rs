@@ -61,20 +61,22 @@ impl HostRingBuffers {
         for (metric, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
             if step.is_multiple_of(STEPS_PER_AGGREGATE as u64) && aggregates > 0 {
-                let is_new = column.aggregates.is_empty() && is_old_enough_to_aggregate;
-                if is_new {
+                let needs_aggregate_buffer = column.aggregates.is_empty() && is_old_enough_to_aggregate;
+                if needs_aggregate_buffer {
                     column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
                 }
                 // For a new host, aggregate all recent samples.
-                for cells_back in 1..=if is_new { (RECENT_SAMPLE_COUNT / STEPS_PER_AGGREGATE) as u64 } else { 1 } {
+                for cells_back in
+                    1..=if needs_aggregate_buffer { (RECENT_SAMPLE_COUNT / STEPS_PER_AGGREGATE) as u64 } else { 1 }
+                {
                     let Some(cell) = (step / STEPS_PER_AGGREGATE as u64).checked_sub(cells_back) else { break };
-                    let aggregated = column.mean_and_max(
+                    let new_aggregate = column.mean_and_max(
                         metric,
                         cell * STEPS_PER_AGGREGATE as u64,
                         (cell + 1) * STEPS_PER_AGGREGATE as u64,
                     );
                     if let Some(stored) = column.aggregates.get_mut(ring_index(cell, aggregates)) {
-                        *stored = aggregated;
+                        *stored = new_aggregate;
                     }
                 }
             }

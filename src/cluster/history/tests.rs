@@ -185,7 +185,7 @@ fn restart_restores_history_with_downtime_gap() {
     let error = |bytes: &[u8]| new_history().restore_from_bytes(start, bytes, Duration::ZERO).unwrap_err();
     assert_eq!(error(&history.save()[..900]), RestoreError::Damaged);
     assert_eq!(error(b"nonsense"), RestoreError::Damaged);
-    assert_eq!(error(b"\xa1\x64form\x03"), RestoreError::Format(3));
+    assert_eq!(error(b"\xa1\x64form\x03"), RestoreError::UnsupportedFormat(3));
 }
 
 #[test]

@@ -21,10 +21,10 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(80);
 const PROBES_MAX: u8 = 19;
 
 /// The wait after the rate limit has held back a request.
-const BUDGET_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+const RATE_LIMIT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The requests in flight to one host.
-const HOST_WINDOW: usize = 32;
+const IN_FLIGHT_PER_HOST_MAX: usize = 32;
 
 /// The snapshots of one query together: several times the largest. Hosts that do not fit count as silent.
 const QUERY_BYTES_MAX: usize = 4 << 20;
@@ -37,7 +37,7 @@ pub(super) struct Query {
     pub snapshots: Snapshots,
     pub next_poll: Timestamp,
     viewer: Viewer,
-    unasked_hosts: Vec<NodeId>,
+    unqueried_hosts: Vec<NodeId>,
     transfers: BTreeMap<NodeId, Transfer>,
     allocated_bytes: usize,
     deadline: Timestamp,
@@ -54,10 +54,10 @@ struct Transfer {
     /// The offsets of the unanswered requests, in the order in which they were last sent.
     in_flight: Vec<u32>,
     /// The offsets to request again.
-    lost: Vec<u32>,
+    lost_offsets: Vec<u32>,
     /// Counted since the host's latest reply.
     probes: u8,
-    probe_at: Timestamp,
+    next_probe_at: Timestamp,
 }
 
 fn chunk_length(offset: u32) -> u16 {
@@ -71,13 +71,13 @@ impl Transfer {
 
     /// Requests a lost chunk or else the next one. Returns false if there is none or it was held back.
     fn request_chunk(&mut self, now: Timestamp, send: impl FnOnce(u32) -> bool) -> bool {
-        let next = self.lost.last().copied().or(self.has_unrequested_bytes().then_some(self.next_offset));
+        let next = self.lost_offsets.last().copied().or(self.has_unrequested_bytes().then_some(self.next_offset));
         let Some(offset) = next.filter(|offset| send(*offset)) else { return false };
-        if self.lost.pop().is_none() {
+        if self.lost_offsets.pop().is_none() {
             self.next_offset += u32::from(chunk_length(offset));
         }
         self.in_flight.push(offset);
-        self.probe_at = now.after(PROBE_INTERVAL);
+        self.next_probe_at = now.after(PROBE_INTERVAL);
         true
     }
 }
@@ -89,7 +89,7 @@ impl Query {
             snapshots: Snapshots::new(),
             next_poll: now,
             viewer,
-            unasked_hosts: hosts,
+            unqueried_hosts: hosts,
             transfers: BTreeMap::new(),
             allocated_bytes: 0,
             deadline: now.after(QUERY_TIMEOUT),
@@ -97,13 +97,13 @@ impl Query {
     }
 
     pub fn has_ended(&self, now: Timestamp) -> bool {
-        self.deadline <= now || self.unasked_hosts.is_empty() && self.transfers.is_empty()
+        self.deadline <= now || self.unqueried_hosts.is_empty() && self.transfers.is_empty()
     }
 
     /// Stores a chunk, unless it was not requested or belongs to another snapshot.
     pub fn receive(&mut self, now: Timestamp, host: NodeId, chunk: &Chunk) {
         let Some(transfer) = self.transfers.get_mut(&host) else { return };
-        if !transfer.in_flight.contains(&chunk.offset) && !transfer.lost.contains(&chunk.offset) {
+        if !transfer.in_flight.contains(&chunk.offset) && !transfer.lost_offsets.contains(&chunk.offset) {
             return;
         }
         let (start, total) = (chunk.offset as usize, chunk.total as usize);
@@ -121,11 +121,11 @@ impl Query {
         }
         transfer.bytes[start..end].copy_from_slice(&chunk.bytes);
         if let Some(position) = transfer.in_flight.iter().position(|offset| *offset == chunk.offset) {
-            transfer.lost.extend(transfer.in_flight.drain(..=position));
+            transfer.lost_offsets.extend(transfer.in_flight.drain(..=position));
         }
-        transfer.lost.retain(|offset| *offset != chunk.offset);
-        (transfer.probes, transfer.probe_at) = (0, now.after(PROBE_INTERVAL));
-        if transfer.in_flight.is_empty() && transfer.lost.is_empty() && !transfer.has_unrequested_bytes() {
+        transfer.lost_offsets.retain(|offset| *offset != chunk.offset);
+        (transfer.probes, transfer.next_probe_at) = (0, now.after(PROBE_INTERVAL));
+        if transfer.in_flight.is_empty() && transfer.lost_offsets.is_empty() && !transfer.has_unrequested_bytes() {
             self.snapshots.extend(self.transfers.remove(&host).map(|transfer| (host, transfer.bytes)));
         }
     }
@@ -138,40 +138,41 @@ impl Query {
         window: usize,
         send: &mut impl FnMut(NodeId, ChunkRequest) -> bool,
     ) {
-        let mut is_held_back = false;
+        let mut is_rate_limited = false;
         let mut send = |host: NodeId, offset: u32| {
             let viewer = (offset == 0).then(|| self.viewer.clone());
             let is_sent = send(host, ChunkRequest { query: self.number, viewer, offset, length: chunk_length(offset) });
-            is_held_back |= !is_sent;
+            is_rate_limited |= !is_sent;
             is_sent
         };
-        self.transfers.retain(|_, transfer| transfer.probes < PROBES_MAX || transfer.probe_at > now);
+        self.transfers.retain(|_, transfer| transfer.probes < PROBES_MAX || transfer.next_probe_at > now);
 
         // A host that needs probes leaves the window, so that silent hosts do not delay the others for long.
-        let mut room = window;
+        let mut free_window_slots = window;
         for (host, transfer) in &mut self.transfers {
-            if transfer.probe_at <= now && transfer.in_flight.last().is_some_and(|offset| send(*host, *offset)) {
-                (transfer.probes, transfer.probe_at) = (transfer.probes + 1, now.after(PROBE_INTERVAL));
+            if transfer.next_probe_at <= now && transfer.in_flight.last().is_some_and(|offset| send(*host, *offset)) {
+                (transfer.probes, transfer.next_probe_at) = (transfer.probes + 1, now.after(PROBE_INTERVAL));
             }
-            room = room.saturating_sub(if transfer.probes == 0 { transfer.in_flight.len() } else { 0 });
+            free_window_slots =
+                free_window_slots.saturating_sub(if transfer.probes == 0 { transfer.in_flight.len() } else { 0 });
         }
-        while room > 0
-            && let Some(host) = self.unasked_hosts.pop()
+        while free_window_slots > 0
+            && let Some(host) = self.unqueried_hosts.pop()
             && self.transfers.entry(host).or_default().request_chunk(now, |offset| send(host, offset))
         {
-            room -= 1;
+            free_window_slots -= 1;
         }
         for (host, transfer) in self.transfers.iter_mut().filter(|(_, transfer)| transfer.probes == 0) {
-            while room > 0
-                && transfer.in_flight.len() < HOST_WINDOW
+            while free_window_slots > 0
+                && transfer.in_flight.len() < IN_FLIGHT_PER_HOST_MAX
                 && transfer.request_chunk(now, |offset| send(*host, offset))
             {
-                room -= 1;
+                free_window_slots -= 1;
             }
         }
 
-        let probes = self.transfers.values().map(|transfer| transfer.probe_at);
-        let budget_retry = is_held_back.then(|| now.after(BUDGET_RETRY_INTERVAL));
-        self.next_poll = probes.filter(|at| *at > now).chain(budget_retry).fold(self.deadline, Timestamp::min);
+        let probes = self.transfers.values().map(|transfer| transfer.next_probe_at);
+        let rate_limit_retry_at = is_rate_limited.then(|| now.after(RATE_LIMIT_RETRY_INTERVAL));
+        self.next_poll = probes.filter(|at| *at > now).chain(rate_limit_retry_at).fold(self.deadline, Timestamp::min);
     }
 }

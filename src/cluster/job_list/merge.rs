@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use crate::model::HostName;
 use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
-use crate::model::job_list::{HostJobs, JobTraits, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX};
+use crate::model::job_list::{HostJobs, JobGroupAttributes, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX};
 use crate::model::parse::hostlist::natural_order;
 
 /// The most jobs in a list, which keeps it within the size limit of a reply to a client.
 const LISTED_JOBS_MAX: usize = 2 * SNAPSHOT_JOBS_MAX;
 
 /// Shares are counted in millionths of a host.
-const SHARE_UNIT: f64 = 1e6;
+const SHARE_UNITS_PER_HOST: f64 = 1e6;
 
 /// A user's tag, or `None` for anonymous jobs.
 type UserKey = Option<u32>;
@@ -34,14 +34,14 @@ pub struct JobListBuilder {
     capacity: [(f64, f64); 3],
 }
 
-fn amounts(resources: Resources) -> [f64; 3] {
+fn resource_amounts(resources: Resources) -> [f64; 3] {
     [resources.gpus.into(), resources.cpus.into(), resources.memory_mib.into()]
 }
 
 impl JobListBuilder {
     /// Adds the snapshot of `host`.
     pub fn add_host(&mut self, host: &HostName, snapshot: HostJobs) {
-        for ((total, hosts), amount) in self.capacity.iter_mut().zip(amounts(snapshot.capacity)) {
+        for ((total, hosts), amount) in self.capacity.iter_mut().zip(resource_amounts(snapshot.capacity)) {
             (*total, *hosts) = (*total + amount, *hosts + amount.min(1.0));
         }
         for user in &snapshot.users {
@@ -52,7 +52,7 @@ impl JobListBuilder {
         for (traits, jobs) in snapshot.groups {
             let user = traits.user.and_then(|index| snapshot.users.get(index as usize));
             for job in jobs {
-                self.add_job(user.map(|user| user.tag), summarise(host, user, &traits, job));
+                self.add_job(user.map(|user| user.tag), to_job_summary(host, user, &traits, job));
             }
         }
     }
@@ -82,43 +82,48 @@ impl JobListBuilder {
         });
 
         let mut queues: BTreeMap<UserKey, Vec<JobSummary>> = BTreeMap::new();
-        let mut ordered = Vec::with_capacity(jobs.len());
+        let mut ordered_jobs = Vec::with_capacity(jobs.len());
         for (user, mut job) in jobs {
             job.hosts.sort_by(|a, b| natural_order(a.as_str(), b.as_str()));
             // An older client does not say how many hosts it has.
             job.host_count = job.host_count.max(u16::try_from(job.hosts.len()).unwrap_or(u16::MAX));
             if job.state == JobState::Running || job.reason == Some(WaitReason::Starting) {
-                ordered.push(job);
+                ordered_jobs.push(job);
             } else {
                 queues.entry(user).or_default().push(job);
             }
         }
         queues.values_mut().for_each(|queue| queue.reverse());
-        let turn = |share: u64, user: UserKey, queue: &[JobSummary]| {
+        let to_heap_entry = |share: u64, user: UserKey, queue: &[JobSummary]| {
             queue.last().map(|next| Reverse((share, Reverse(next.age_seconds), next.id, user)))
         };
         let share_of = |user: &UserKey| self.shares.get(user).copied().unwrap_or(0);
-        let mut turns: BinaryHeap<_> =
-            queues.iter().filter_map(|(user, queue)| turn(share_of(user), *user, queue)).collect();
-        while let Some(Reverse((share, _, _, user))) = turns.pop()
+        let mut user_heap: BinaryHeap<_> =
+            queues.iter().filter_map(|(user, queue)| to_heap_entry(share_of(user), *user, queue)).collect();
+        while let Some(Reverse((share, _, _, user))) = user_heap.pop()
             && let Some(queue) = queues.get_mut(&user)
             && let Some(job) = queue.pop()
         {
-            turns.extend(turn(share.saturating_add(self.dominant_share(&job)), user, queue));
-            ordered.push(job);
+            user_heap.extend(to_heap_entry(share.saturating_add(self.dominant_share(&job)), user, queue));
+            ordered_jobs.push(job);
         }
-        JobList { jobs: ordered, ..self.list }
+        JobList { jobs: ordered_jobs, ..self.list }
     }
 
     /// What `job` adds to its user's share on average hosts.
     fn dominant_share(&self, job: &JobSummary) -> u64 {
-        let fractions = amounts(job.resources).into_iter().zip(self.capacity);
+        let fractions = resource_amounts(job.resources).into_iter().zip(self.capacity);
         let fractions = fractions.map(|(amount, (total, hosts))| amount * hosts / total.max(1.0));
-        (fractions.fold(0.0, f64::max) * f64::from(job.host_count) * SHARE_UNIT) as u64
+        (fractions.fold(0.0, f64::max) * f64::from(job.host_count) * SHARE_UNITS_PER_HOST) as u64
     }
 }
 
-fn summarise(host: &HostName, user: Option<&ListedUser>, traits: &JobTraits, job: ListedJob) -> JobSummary {
+fn to_job_summary(
+    host: &HostName,
+    user: Option<&ListedUser>,
+    traits: &JobGroupAttributes,
+    job: ListedJob,
+) -> JobSummary {
     JobSummary {
         id: job.id,
         user: user.and_then(|user| user.name.clone()),

@@ -6,7 +6,7 @@
 //! # Invariants
 //!
 //! - A request gets at most one reply, which is no longer than the request, so the protocol cannot amplify traffic.
-//! - Requests and replies to one host together stay within `HOST_RATE`, which leaves room for gossip and claims in
+//! - Requests and replies to one host together stay within `PER_HOST_DATAGRAM_RATE`, which leaves room for gossip and claims in
 //!   that host's budget for a member.
 //! - The memory and the time that other hosts can make this one spend are bounded.
 
@@ -31,16 +31,16 @@ use responder::Responder;
 pub type EndedQueries = Vec<(u64, Snapshots)>;
 
 /// The datagrams to one host: five eighths of the rate of a member. The burst carries 10,000 jobs with short names.
-const HOST_RATE: Rate = Rate { burst: 384, refill_interval: Duration::from_micros(6_250) };
+const PER_HOST_DATAGRAM_RATE: Rate = Rate { burst: 384, refill_interval: Duration::from_micros(6_250) };
 
 /// The part of that burst that only replies may use, so that two hosts that ask each other still answer.
-const TOKENS_KEPT_FOR_REPLIES: u32 = 64;
+const TOKENS_RESERVED_FOR_REPLIES: u32 = 64;
 
 /// The requests to all hosts, so that a client that asks in a loop causes at most 2 MB/s in each direction.
 const REQUEST_RATE: Rate = Rate { burst: 4_096, refill_interval: Duration::from_micros(500) };
 
 /// The new requests that all queries together may have in flight. Their replies fit the socket's receive buffer.
-const WINDOW: usize = 64;
+const IN_FLIGHT_REQUESTS_MAX: usize = 64;
 
 /// The encoded snapshots of the hosts that answered a query.
 pub type Snapshots = BTreeMap<NodeId, Vec<u8>>;
@@ -100,7 +100,7 @@ impl JobListEndpoint {
     /// Runs the timers. Returns the requests to send, and the queries that have ended.
     pub fn poll(&mut self, now: Timestamp) -> (Vec<(NodeId, JobListMessage)>, EndedQueries) {
         self.responder.expire_snapshots(now);
-        let (mut requests, window) = (Vec::new(), WINDOW.div_ceil(self.queries.len().max(1)));
+        let (mut requests, window) = (Vec::new(), IN_FLIGHT_REQUESTS_MAX.div_ceil(self.queries.len().max(1)));
         for query in &mut self.queries {
             query.send_requests(now, window, &mut |host, request| {
                 let is_allowed = self.budget.allow_request(now, host);
@@ -112,10 +112,10 @@ impl JobListEndpoint {
         if !self.queries.is_empty() && !requests.is_empty() {
             self.queries.rotate_left(1);
         }
-        let ended = self.queries.extract_if(.., |query| query.has_ended(now));
-        let ended: Vec<_> = ended.map(|query| (query.number, query.snapshots)).collect();
+        let ended_queries = self.queries.extract_if(.., |query| query.has_ended(now));
+        let ended_queries: Vec<_> = ended_queries.map(|query| (query.number, query.snapshots)).collect();
         self.next_poll = self.queries.iter().map(|query| query.next_poll).min();
-        (requests, ended)
+        (requests, ended_queries)
     }
 }
 
@@ -128,17 +128,17 @@ struct SendBudget {
 
 impl SendBudget {
     /// Full buckets are dropped each time the table has grown by this many hosts.
-    const PRUNING_STEP: usize = 256;
+    const HOSTS_BETWEEN_PRUNES: usize = 256;
 
     fn host_bucket(&mut self, now: Timestamp, host: NodeId) -> &mut TokenBucket {
-        if self.hosts.len().is_multiple_of(Self::PRUNING_STEP) && !self.hosts.contains_key(&host) {
+        if self.hosts.len().is_multiple_of(Self::HOSTS_BETWEEN_PRUNES) && !self.hosts.contains_key(&host) {
             self.hosts.retain(|_, bucket| !bucket.is_full(now));
         }
-        self.hosts.entry(host).or_insert_with(|| TokenBucket::with_rate(now, HOST_RATE))
+        self.hosts.entry(host).or_insert_with(|| TokenBucket::with_rate(now, PER_HOST_DATAGRAM_RATE))
     }
 
     fn allow_request(&mut self, now: Timestamp, host: NodeId) -> bool {
-        self.host_bucket(now, host).available(now) > TOKENS_KEPT_FOR_REPLIES
+        self.host_bucket(now, host).available(now) > TOKENS_RESERVED_FOR_REPLIES
             && self.requests.try_take(now)
             && self.host_bucket(now, host).try_take(now)
     }

@@ -26,14 +26,14 @@ pub(super) struct Responder {
     /// The least recently used is first.
     snapshots: VecDeque<StoredSnapshot>,
     next_serial: u32,
-    work: TokenBucket,
+    examined_jobs_rate_limit: TokenBucket,
     /// The jobs examined for the latest snapshot, as an estimate for the next.
     job_count: u32,
 }
 
 #[derive(Clone, Debug)]
 struct StoredSnapshot {
-    asker: NodeId,
+    requester: NodeId,
     query: u64,
     serial: u32,
     bytes: Vec<u8>,
@@ -42,30 +42,31 @@ struct StoredSnapshot {
 
 impl Responder {
     pub fn new(now: Timestamp) -> Self {
-        let work = TokenBucket::with_rate(now, EXAMINED_JOBS_RATE);
-        Self { snapshots: VecDeque::new(), next_serial: 0, work, job_count: 0 }
+        let examined_jobs_rate_limit = TokenBucket::with_rate(now, EXAMINED_JOBS_RATE);
+        Self { snapshots: VecDeque::new(), next_serial: 0, examined_jobs_rate_limit, job_count: 0 }
     }
 
     /// Returns `None` if the snapshot is gone, or a new one would exceed the limit on work.
     pub fn answer(
         &mut self,
         now: Timestamp,
-        asker: NodeId,
+        requester: NodeId,
         request: &ChunkRequest,
         take_snapshot: impl FnOnce(&Viewer, u64) -> (HostJobs, usize),
     ) -> Option<Chunk> {
         let ChunkRequest { query, offset, length, .. } = *request;
-        let position = self.snapshots.iter().position(|stored| (stored.asker, stored.query) == (asker, query));
+        let position = self.snapshots.iter().position(|stored| (stored.requester, stored.query) == (requester, query));
         let stored = match position.and_then(|position| self.snapshots.remove(position)) {
             Some(stored) => stored,
             None => {
                 let cost = self.job_count.saturating_add(SNAPSHOT_BASE_COST);
-                let viewer = request.viewer.as_ref().filter(|_| self.work.try_take_many(now, cost))?;
+                let viewer =
+                    request.viewer.as_ref().filter(|_| self.examined_jobs_rate_limit.try_take_many(now, cost))?;
                 let (snapshot, job_count) = take_snapshot(viewer, query);
                 self.job_count = u32::try_from(job_count).unwrap_or(u32::MAX);
                 self.next_serial = self.next_serial.wrapping_add(1);
                 let bytes = encode_snapshot(&snapshot);
-                StoredSnapshot { asker, query, serial: self.next_serial, bytes, expires_at: now }
+                StoredSnapshot { requester, query, serial: self.next_serial, bytes, expires_at: now }
             }
         };
         let rest = stored.bytes.get(offset as usize..).unwrap_or_default();

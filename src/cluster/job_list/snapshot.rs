@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use sha2::{Digest, Sha256};
 
 use crate::model::job::{JobId, Resources};
-use crate::model::job_list::{HostJobs, JobScope, JobTraits, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX, Viewer};
+use crate::model::job_list::{
+    HostJobs, JobGroupAttributes, JobScope, ListedJob, ListedUser, SNAPSHOT_JOBS_MAX, Viewer,
+};
 
 /// A job that runs on this host, or was submitted here and waits.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +22,7 @@ pub struct LocalJob<'a> {
     /// Time since it was submitted or, if it runs, since it started.
     pub age_seconds: u32,
     /// Everything else. The snapshot sets `user`.
-    pub traits: JobTraits,
+    pub traits: JobGroupAttributes,
 }
 
 /// All that this host knows about jobs.
@@ -44,11 +46,11 @@ impl LocalJobs<'_> {
     pub fn into_snapshot(mut self, viewer: &Viewer, query: u64) -> HostJobs {
         let viewer_name = viewer.name.as_deref().filter(|_| viewer.scope != JobScope::Public);
         let is_own = |user: Option<&str>| user.is_some() && user == viewer_name;
-        let lists_others = matches!(viewer.scope, JobScope::All | JobScope::Public);
-        self.jobs.retain(|job| lists_others || viewer.scope == JobScope::Own && is_own(job.user));
-        let omitted_jobs = truncate(&mut self.jobs, is_own);
+        let includes_other_users = matches!(viewer.scope, JobScope::All | JobScope::Public);
+        self.jobs.retain(|job| includes_other_users || viewer.scope == JobScope::Own && is_own(job.user));
+        let omitted_jobs = truncate_jobs(&mut self.jobs, is_own);
 
-        let mut names: Vec<&str> = self.user_shares.keys().copied().filter(|_| lists_others).collect();
+        let mut names: Vec<&str> = self.user_shares.keys().copied().filter(|_| includes_other_users).collect();
         names.extend(self.jobs.iter().filter_map(|job| job.user));
         names.sort_unstable();
         names.dedup();
@@ -57,11 +59,11 @@ impl LocalJobs<'_> {
         let indices: BTreeMap<&str, u32> = names.iter().copied().zip(0..).collect();
 
         let is_visible = |user: Option<&str>| self.shares_user_names || is_own(user);
-        let mut groups: BTreeMap<JobTraits, Vec<ListedJob>> = BTreeMap::new();
+        let mut groups: BTreeMap<JobGroupAttributes, Vec<ListedJob>> = BTreeMap::new();
         for job in &self.jobs {
             let (user, pid) = (job.user.map(|name| indices[name]), job.traits.pid.filter(|_| is_own(job.user)));
             let label = if is_visible(job.user) { job.label.to_owned() } else { String::new() };
-            let group = groups.entry(JobTraits { user, pid, ..job.traits }).or_default();
+            let group = groups.entry(JobGroupAttributes { user, pid, ..job.traits }).or_default();
             group.push(ListedJob { id: job.id, age_seconds: job.age_seconds, label });
         }
         let describe_user = |name: &str| ListedUser {
@@ -83,12 +85,12 @@ impl LocalJobs<'_> {
 
 /// Drops the jobs beyond [`SNAPSHOT_JOBS_MAX`] and returns their number. Running jobs, the viewer's and each other
 /// user's oldest are kept.
-fn truncate(jobs: &mut Vec<LocalJob<'_>>, is_own: impl Fn(Option<&str>) -> bool) -> u32 {
+fn truncate_jobs(jobs: &mut Vec<LocalJob<'_>>, is_own: impl Fn(Option<&str>) -> bool) -> u32 {
     let excess = jobs.len().saturating_sub(SNAPSHOT_JOBS_MAX);
     if excess > 0 {
         jobs.sort_by_key(|job| Reverse(job.age_seconds));
         let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-        let mut ranked: Vec<_> = jobs
+        let mut ranked_jobs: Vec<_> = jobs
             .drain(..)
             .map(|job| {
                 let position = counts.entry(job.user).or_default();
@@ -96,8 +98,8 @@ fn truncate(jobs: &mut Vec<LocalJob<'_>>, is_own: impl Fn(Option<&str>) -> bool)
                 ((!job.traits.is_running, !is_own(job.user), *position), job)
             })
             .collect();
-        ranked.sort_by_key(|(rank, _)| *rank);
-        jobs.extend(ranked.into_iter().take(SNAPSHOT_JOBS_MAX).map(|(_, job)| job));
+        ranked_jobs.sort_by_key(|(rank, _)| *rank);
+        jobs.extend(ranked_jobs.into_iter().take(SNAPSHOT_JOBS_MAX).map(|(_, job)| job));
     }
     u32::try_from(excess).unwrap_or(u32::MAX)
 }

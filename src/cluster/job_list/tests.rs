@@ -4,7 +4,7 @@ use super::merge::JobListBuilder;
 use super::snapshot::{LocalJob, LocalJobs};
 use super::*;
 use crate::model::job::{JobId, JobList, JobState, Resources, WaitReason};
-use crate::model::job_list::{CHUNK_BYTES_MAX, ChunkRequest, JobScope, JobTraits, SNAPSHOT_JOBS_MAX};
+use crate::model::job_list::{CHUNK_BYTES_MAX, ChunkRequest, JobGroupAttributes, JobScope, SNAPSHOT_JOBS_MAX};
 use crate::model::{HostName, SeededRng};
 use crate::wire::job_list::{decode_snapshot, encode_snapshot};
 
@@ -20,13 +20,14 @@ fn viewer(name: &str, scope: JobScope) -> Viewer {
 }
 
 fn waiting<'a>(id: u64, user: &'a str, label: &'a str, age_seconds: u32) -> LocalJob<'a> {
-    let traits = JobTraits { resources: ONE_GPU, host_count: 1, pid: Some(4242), ..JobTraits::default() };
+    let traits =
+        JobGroupAttributes { resources: ONE_GPU, host_count: 1, pid: Some(4242), ..JobGroupAttributes::default() };
     LocalJob { id: JobId::from_random(id), user: Some(user), label, age_seconds, traits }
 }
 
 fn running<'a>(id: u64, user: &'a str, label: &'a str, age_seconds: u32) -> LocalJob<'a> {
     let job = waiting(id, user, label, age_seconds);
-    LocalJob { traits: JobTraits { is_running: true, ..job.traits }, ..job }
+    LocalJob { traits: JobGroupAttributes { is_running: true, ..job.traits }, ..job }
 }
 
 fn host(jobs: Vec<LocalJob<'_>>) -> LocalJobs<'_> {
@@ -124,7 +125,7 @@ fn assert_only_snapshot(snapshots: &Snapshots, expected: &HostJobs) {
 }
 
 #[test]
-fn thousand_jobs_take_two_round_trips() {
+fn listing_1000_jobs_takes_two_round_trips() {
     let snapshot = sweep(1_000, "sweep-1234");
     let (snapshots, elapsed) = pair(&snapshot, 0).list();
     assert_only_snapshot(&snapshots, &snapshot);
@@ -132,13 +133,13 @@ fn thousand_jobs_take_two_round_trips() {
 }
 
 #[test]
-fn full_queue_arrives_despite_loss() {
+fn listing_10000_jobs_succeeds_despite_packet_loss() {
     let snapshot = sweep(10_000, &"x".repeat(48));
     assert_only_snapshot(&pair(&snapshot, 20).list().0, &snapshot);
 }
 
 #[test]
-fn full_queue_arrives_from_a_slow_host() {
+fn listing_10000_jobs_succeeds_despite_high_latency() {
     let snapshot = sweep(10_000, &"x".repeat(48));
     let mut network = Network { latency: Duration::from_millis(120), ..pair(&snapshot, 0) };
     let (snapshots, elapsed) = network.list();
@@ -147,7 +148,7 @@ fn full_queue_arrives_from_a_slow_host() {
 }
 
 #[test]
-fn repeated_and_mutual_listings_stay_within_budget() {
+fn repeated_two_way_listings_stay_within_rate_limit() {
     let snapshot = sweep(10_000, "sweep-1234");
     let mut network = pair(&snapshot, 0);
     for _ in 0..4 {
@@ -157,17 +158,21 @@ fn repeated_and_mutual_listings_stay_within_budget() {
 }
 
 #[test]
-fn three_hundred_hosts_answer_in_small_bursts() {
+fn listing_300_hosts_limits_burst_size() {
     let hosts = || (0..300).map(|number| Some(sweep(number % 20, "job")));
     let mut network = Network::new(hosts(), 0);
     let (snapshots, elapsed) = network.list();
     assert_eq!(snapshots.len(), 299);
-    assert!(elapsed <= 20 * LATENCY && network.largest_burst <= WINDOW, "{elapsed:?}, {}", network.largest_burst);
+    assert!(
+        elapsed <= 20 * LATENCY && network.largest_burst <= IN_FLIGHT_REQUESTS_MAX,
+        "{elapsed:?}, {}",
+        network.largest_burst
+    );
     assert_eq!(Network::new(hosts(), 20).list().0.len(), 299);
 }
 
 #[test]
-fn silent_hosts_delay_the_list_briefly() {
+fn unresponsive_hosts_delay_listing_by_under_two_seconds() {
     let (snapshots, elapsed) = Network::new((0..300).map(|number| (number % 2 == 0).then(HostJobs::default)), 0).list();
     assert_eq!(snapshots.len(), 149);
     assert!(snapshots.keys().all(|id| id.as_u64() % 2 == 0));
@@ -232,7 +237,7 @@ fn hidden_names_and_labels_never_leave_the_host() {
 }
 
 #[test]
-fn viewer_sees_own_jobs_and_shared_names() {
+fn job_visibility_depends_on_scope_and_name_sharing() {
     let shown = |shares_user_names, scope| {
         let list = list(vec![two_users(shares_user_names)], &viewer("alice", scope));
         let describe = |job: &crate::model::job::JobSummary| {
@@ -251,14 +256,14 @@ fn viewer_sees_own_jobs_and_shared_names() {
 }
 
 #[test]
-fn anonymous_job_belongs_to_no_viewer() {
+fn job_without_user_is_not_owned_by_anonymous_viewer() {
     let jobs = vec![LocalJob { user: None, ..running(1, "", "", 5) }];
     let list = list(vec![host(jobs)], &Viewer { name: None, scope: JobScope::All });
     assert_eq!((list.jobs[0].is_own, list.jobs[0].pids.len(), list.hides_names), (false, 0, false));
 }
 
 #[test]
-fn ranks_and_starting_job_appear_once() {
+fn job_reported_by_several_hosts_is_listed_once() {
     let hosts =
         [waiting(1, "ada", "", 60), running(1, "ada", "", 2), running(1, "ada", "", 3), waiting(1, "ada", "", 60)];
     let list = list(hosts.into_iter().map(|job| host(vec![job])).collect(), &viewer("ada", JobScope::Own));
@@ -268,7 +273,7 @@ fn ranks_and_starting_job_appear_once() {
 }
 
 #[test]
-fn another_user_cannot_take_over_an_id() {
+fn jobs_of_different_users_with_same_id_stay_separate() {
     let hosts = vec![host(vec![waiting(1, "ada", "", 60)]), host(vec![running(1, "eve", "", 2)])];
     let list = list(hosts, &viewer("ada", JobScope::All));
     let rows: Vec<_> = list.jobs.iter().map(|job| (job.state, job.is_own)).collect();
@@ -276,7 +281,7 @@ fn another_user_cannot_take_over_an_id() {
 }
 
 #[test]
-fn waiting_jobs_follow_the_shares_of_hidden_users() {
+fn waiting_jobs_sort_by_fair_share_despite_hidden_names() {
     let mut starting = waiting(3, "ada", "", 50);
     starting.traits.reason = Some(WaitReason::Starting);
     let ada = [12, 11, 10].map(|id| waiting(id, "ada", "", 1_000 - id as u32));
@@ -289,7 +294,7 @@ fn waiting_jobs_follow_the_shares_of_hidden_users() {
 }
 
 #[test]
-fn overlong_snapshot_keeps_own_and_next_jobs() {
+fn truncated_snapshot_keeps_jobs_of_every_user() {
     let mut jobs: Vec<_> = (0..SNAPSHOT_JOBS_MAX as u64).map(|id| waiting(id + 10, "bob", "", 100)).collect();
     jobs.extend([waiting(1, "carol", "", 2), waiting(2, "ada", "", 1)]);
     let snapshot = host(jobs).into_snapshot(&viewer("ada", JobScope::All), 0);

@@ -68,7 +68,7 @@ pub enum IoAction {
     /// Send datagrams.
     Transmission(Transmission),
     /// Sample this host's metrics and respond with [`Membership::publish_metrics`].
-    Measure,
+    SampleMetrics,
     /// Generate a session from system entropy and respond with [`Membership::start_session`].
     GenerateSession,
     /// Log an event.
@@ -111,7 +111,7 @@ pub enum TransmitContent {
     /// The response to a hello.
     Welcome,
     /// A notice that a counter was reused; see [`Session::take_replay_notices`].
-    Notice,
+    ReplayNotice,
 }
 
 /// An entry in the action queue.
@@ -225,7 +225,7 @@ impl Membership {
                 Err(reason) => ReceiveOutcome::Rejected(reason),
             };
         }
-        let notice = |(to, notice)| transmit(TransmitSource::NextPort, to, vec![notice], TransmitContent::Notice);
+        let notice = |(to, notice)| transmit(TransmitSource::NextPort, to, vec![notice], TransmitContent::ReplayNotice);
         self.queue.extend(notices.into_iter().map(notice));
         let outcome = match decrypted {
             Ok(DecryptedDatagram::Message { sender, message }) => {
@@ -240,10 +240,11 @@ impl Membership {
             Ok(DecryptedDatagram::Welcome { address, session, verified }) => {
                 self.handle_input_at_local_address(now, to, NodeInput::WelcomeReceived { address, session });
                 for id in verified {
-                    let ready = self.unsent.take_messages_for(now, id).into_iter();
+                    let queued_messages = self.unsent.take_messages_for(now, id).into_iter();
                     let send = |message| NodeOutput::Send { to: Destination::Member(id), message };
                     self.queue.extend(
-                        ready.map(|(local_address, message)| QueuedAction::Output(local_address, send(message))),
+                        queued_messages
+                            .map(|(local_address, message)| QueuedAction::Output(local_address, send(message))),
                     );
                 }
                 ReceiveOutcome::Accepted
@@ -253,9 +254,10 @@ impl Membership {
                 ReceiveOutcome::Hello
             }
             Err(reason) => {
-                if reason == RejectReason::DoesNotOpen && self.session.should_send_hello_to_stale_peer(now, from, bytes)
+                if reason == RejectReason::DecryptionFailed
+                    && self.session.should_send_hello_to_stale_peer(now, from, bytes)
                 {
-                    self.handle_input(now, NodeInput::StrayDatagram { source: from });
+                    self.handle_input(now, NodeInput::UndecryptableDatagram { source: from });
                 }
                 ReceiveOutcome::Rejected(reason)
             }
@@ -271,7 +273,7 @@ impl Membership {
         self.handle_input_at_local_address(now, None, input);
     }
 
-    /// The response to [`IoAction::Measure`]: this host's metrics. Labels and version come from its identity.
+    /// The response to [`IoAction::SampleMetrics`]: this host's metrics. Labels and version come from its identity.
     pub fn publish_metrics(&mut self, now: Timestamp, sample: &HostFacts) {
         let (HostFacts { labels, software, .. }, _) = HostFacts::decode(None, self.node.configured_metadata());
         let mut facts = HostFacts { labels, software, ..sample.clone() };
@@ -445,15 +447,15 @@ impl Membership {
 
     /// Returns the next action, if any.
     pub fn poll(&mut self, now: Timestamp) -> Option<IoAction> {
-        self.poll_with_rewrite(now, |_, message| message)
+        self.poll_with_message_transform(now, |_, message| message)
     }
 
-    /// Like [`Membership::poll`], but `rewrite` can rewrite each outgoing message, given this host's id. This simulates
+    /// Like [`Membership::poll`], but `transform_message` can rewrite each outgoing message, given this host's id. This simulates
     /// another version.
-    pub fn poll_with_rewrite(
+    pub fn poll_with_message_transform(
         &mut self,
         now: Timestamp,
-        rewrite: impl Fn(NodeId, Message) -> Message,
+        transform_message: impl Fn(NodeId, Message) -> Message,
     ) -> Option<IoAction> {
         loop {
             match self.queue.pop_front()? {
@@ -467,7 +469,7 @@ impl Membership {
                 QueuedAction::Output(local_address, output) => match output {
                     NodeOutput::Send { .. } | NodeOutput::Hello { .. } if self.is_messaging_disabled => {}
                     NodeOutput::Send { to, message } => {
-                        let message = rewrite(self.node.id(), message);
+                        let message = transform_message(self.node.id(), message);
                         if let Some(encrypted) = self.encrypt_message(now, local_address, &to, message) {
                             return Some(IoAction::Transmission(encrypted));
                         }
@@ -478,7 +480,7 @@ impl Membership {
                     NodeOutput::AddMember(member) => self.add_member(now, member),
                     NodeOutput::RemoveMember(id) => self.session.remove_member(id),
                     NodeOutput::ReportForgery(from) => self.session.count_forged_record(from),
-                    NodeOutput::TakeSample => return Some(IoAction::Measure),
+                    NodeOutput::TakeSample => return Some(IoAction::SampleMetrics),
                     NodeOutput::GenerateSession => return Some(IoAction::GenerateSession),
                     NodeOutput::Event(event) => return Some(IoAction::Event(event)),
                 },
@@ -509,8 +511,12 @@ impl Membership {
             && !self.is_leaving
             && !self.session.may_send_to_member(*id, &encrypted)
         {
-            let is_due = self.unsent.push(now, *id, local_address, message);
-            return if is_due { self.session.build_hellos_for_member(now, *id).map(hello_transmission) } else { None };
+            let should_send_hello = self.unsent.push(now, *id, local_address, message);
+            return if should_send_hello {
+                self.session.build_hellos_for_member(now, *id).map(hello_transmission)
+            } else {
+                None
+            };
         }
         let source = if message.is_reply() { TransmitSource::Reply(local_address) } else { TransmitSource::NextPort };
         Some(Transmission {

@@ -95,7 +95,7 @@ impl HostPair {
         while let Some(action) = self.hosts[host].poll(self.now) {
             match action {
                 IoAction::Transmission(transmit) => self.sent.push((host, transmit)),
-                IoAction::Measure => {
+                IoAction::SampleMetrics => {
                     self.samples.extend((host == 0).then_some(self.now));
                     let load = Load { load1_hundredths: Some(25), memory_available_mib: Some(1_000) };
                     let facts = HostFacts { load, cores: Some(4), ..HostFacts::default() };
@@ -124,7 +124,7 @@ fn replies_are_sent_from_the_address_that_was_contacted() {
     let is_reply = |content: &TransmitContent| match content {
         TransmitContent::Message(message) => message.is_reply(),
         TransmitContent::Welcome => true,
-        TransmitContent::Hello | TransmitContent::Notice => false,
+        TransmitContent::Hello | TransmitContent::ReplayNotice => false,
     };
     for (host, Transmission { source, content, .. }) in pair.sent.drain(..) {
         match source {

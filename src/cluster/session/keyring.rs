@@ -57,9 +57,9 @@ impl Key {
     pub fn pairwise_cipher(&self, secret: &SharedSecret, sessions: [SessionId; 2]) -> Cipher {
         let [first, second] = if sessions[0] < sessions[1] { sessions } else { [sessions[1], sessions[0]] };
         let mut key = Zeroizing::new([0; KEY_BYTES]);
-        let purpose = [&b"peermon pair 1"[..], &first.get().to_be_bytes(), &second.get().to_be_bytes()];
+        let hkdf_info = [&b"peermon pair 1"[..], &first.get().to_be_bytes(), &second.get().to_be_bytes()];
         Hkdf::<Sha256>::new(Some(&*self.pairwise_salt), secret.as_bytes())
-            .expand_multi_info(&purpose, &mut *key)
+            .expand_multi_info(&hkdf_info, &mut *key)
             .expect("HKDF can always produce one block");
         Cipher { key_id: self.id, cipher: Aes256GcmSiv::new((&*key).into()) }
     }
@@ -98,7 +98,7 @@ pub enum KeyError {
     Empty,
     /// A line has the wrong length.
     #[error("line {line}: expected {KEY_HEX_DIGITS} hex digits, found {found} characters")]
-    Length {
+    WrongLength {
         /// The line number, from 1.
         line: usize,
         /// The number of characters found.
@@ -106,7 +106,7 @@ pub enum KeyError {
     },
     /// A line has the right length but is not hexadecimal.
     #[error("line {line}: expected {KEY_HEX_DIGITS} hex digits, found a non-hex character")]
-    Digit {
+    InvalidDigit {
         /// The line number, from 1.
         line: usize,
     },
@@ -118,7 +118,7 @@ pub enum KeyError {
     },
     /// A key is repeated.
     #[error("line {line}: duplicate of the key on line {first}")]
-    Twice {
+    DuplicateKey {
         /// The line number, from 1.
         line: usize,
         /// The line of its first occurrence.
@@ -145,11 +145,11 @@ impl KeyError {
     #[must_use]
     pub const fn hint(&self) -> &'static str {
         match self {
-            Self::Empty | Self::Length { .. } | Self::Digit { .. } | Self::Guessable { .. } => {
+            Self::Empty | Self::WrongLength { .. } | Self::InvalidDigit { .. } | Self::Guessable { .. } => {
                 "generate a key with peermon keygen FILE and copy the file to every host"
             }
             Self::SameId { .. } => "generate another key with peermon keygen (ids collide once in 256 keys)",
-            Self::Twice { .. } | Self::TooMany { .. } => "remove the keys that are no longer used",
+            Self::DuplicateKey { .. } | Self::TooMany { .. } => "remove the keys that are no longer used",
         }
     }
 }
@@ -167,7 +167,7 @@ impl Keyring {
             }
             let bytes = parse_key_bytes(line, digits)?;
             if let Some((first, _)) = parsed.iter().find(|(_, other)| *other == bytes) {
-                return Err(KeyError::Twice { line, first: *first });
+                return Err(KeyError::DuplicateKey { line, first: *first });
             }
             if parsed.len() >= KEYS_MAX {
                 return Err(KeyError::TooMany { line });
@@ -246,13 +246,13 @@ pub fn new_key_file(entropy: &[u8; KEY_BYTES]) -> String {
 fn parse_key_bytes(line: usize, digits: &str) -> Result<Zeroizing<[u8; KEY_BYTES]>, KeyError> {
     let found = digits.chars().count();
     if found != KEY_HEX_DIGITS {
-        return Err(KeyError::Length { line, found });
+        return Err(KeyError::WrongLength { line, found });
     }
     let mut bytes = Zeroizing::new([0; KEY_BYTES]);
     let mut values = digits.chars().map(|digit| digit.to_digit(16).and_then(|value| u8::try_from(value).ok()));
     for byte in bytes.iter_mut() {
         let (Some(Some(high)), Some(Some(low))) = (values.next(), values.next()) else {
-            return Err(KeyError::Digit { line });
+            return Err(KeyError::InvalidDigit { line });
         };
         *byte = high << 4 | low;
     }
@@ -294,13 +294,13 @@ mod tests {
         let key = digits(1);
         assert_rejected("", KeyError::Empty, "no key");
         assert_rejected("# nothing\n\n", KeyError::Empty, "64 hex digits");
-        assert_rejected(&key[1..], KeyError::Length { line: 1, found: 63 }, "found 63");
-        assert_rejected(&format!("#\n{key}00"), KeyError::Length { line: 2, found: 66 }, "line 2");
-        assert_rejected("{\"k\": 1}", KeyError::Length { line: 1, found: 8 }, "hex digits");
-        assert_rejected(&format!("{}g", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
-        assert_rejected(&format!("{}é", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
+        assert_rejected(&key[1..], KeyError::WrongLength { line: 1, found: 63 }, "found 63");
+        assert_rejected(&format!("#\n{key}00"), KeyError::WrongLength { line: 2, found: 66 }, "line 2");
+        assert_rejected("{\"k\": 1}", KeyError::WrongLength { line: 1, found: 8 }, "hex digits");
+        assert_rejected(&format!("{}g", &key[1..]), KeyError::InvalidDigit { line: 1 }, "non-hex");
+        assert_rejected(&format!("{}é", &key[1..]), KeyError::InvalidDigit { line: 1 }, "non-hex");
         assert_rejected(&"0".repeat(64), KeyError::Guessable { line: 1 }, "not random");
-        assert_rejected(&format!("{key}\n\n{key}"), KeyError::Twice { line: 3, first: 1 }, "line 1");
+        assert_rejected(&format!("{key}\n\n{key}"), KeyError::DuplicateKey { line: 3, first: 1 }, "line 1");
         let five = (1..=5).map(digits).collect::<Vec<_>>().join("\n");
         assert_rejected(&five, KeyError::TooMany { line: 5 }, "more than 4");
     }

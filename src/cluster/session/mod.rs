@@ -35,7 +35,7 @@ use crate::model::{
     Destination, Member, Message, NetworkList, NodeId, PublicKey, RejectCount, Sender, SessionId, Timestamp,
 };
 use crate::wire::datagram::{self, DecodeError};
-use crate::wire::limits::SEAL_OVERHEAD;
+use crate::wire::limits::ENCRYPTION_OVERHEAD;
 use crate::wire::notice;
 
 use addresses::AddressLimits;
@@ -174,10 +174,10 @@ impl Session {
     }
 
     /// Whether the undecryptable `bytes` were encrypted for another session, and a hello to `from` would not amplify
-    /// traffic. If so, the caller delivers [`crate::cluster::gossip::NodeInput::StrayDatagram`].
+    /// traffic. If so, the caller delivers [`crate::cluster::gossip::NodeInput::UndecryptableDatagram`].
     pub fn should_send_hello_to_stale_peer(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> bool {
         let is_data = Header::read(bytes).is_ok_and(|header| header.kind == DatagramKind::Data);
-        let hellos_len = (SEAL_OVERHEAD + HELLO_LEN) * self.keyring.keys().len();
+        let hellos_len = (ENCRYPTION_OVERHEAD + HELLO_LEN) * self.keyring.keys().len();
         is_data && self.stale_session_senders.allow_reply(now, from.ip(), bytes.len(), hellos_len)
     }
 
@@ -193,15 +193,16 @@ impl Session {
     /// amplification limit allows no reply, or this session is exhausted. A reply to a non-member is cut to the amount
     /// received from it.
     pub fn seal(&mut self, now: Timestamp, to: &Destination, message: &Message) -> Option<EncryptedDatagrams> {
-        let mut plaintexts = datagram::encode(message, self.max_datagram - SEAL_OVERHEAD);
+        let mut plaintexts = datagram::encode(message, self.max_datagram - ENCRYPTION_OVERHEAD);
         let (to, session, key_ids) = match to {
             Destination::Member(id) => {
                 let peer = self.senders.member(*id)?;
                 (peer.address, peer.session, peer.key_ids().to_vec())
             }
             Destination::Stranger { address, session } => {
-                plaintexts
-                    .retain(|text| self.addresses.try_consume_allowance(address.ip(), SEAL_OVERHEAD + text.len()));
+                plaintexts.retain(|text| {
+                    self.addresses.try_consume_allowance(address.ip(), ENCRYPTION_OVERHEAD + text.len())
+                });
                 (*address, *session, self.addresses.key_id(address.ip()).into_iter().collect())
             }
         };
@@ -363,14 +364,14 @@ impl Session {
         header: &Header,
         bytes: &[u8],
     ) -> Result<DecryptedDatagram, RejectReason> {
-        let tag = *bytes.last_chunk().ok_or(RejectReason::NotOurs)?;
+        let tag = *bytes.last_chunk().ok_or(RejectReason::NotPeermon)?;
         if self.hellos.has_answered(tag) {
             return Err(RejectReason::Replay);
         }
         let (cipher, plaintext) = self.decrypt_datagram(header, None, UNKNOWN_RECEIVER, bytes)?;
         self.hellos.record_answered(tag);
         if !self.addresses.allow_hello(now, from.ip()) {
-            return Err(RejectReason::HelloBudget);
+            return Err(RejectReason::HelloRateLimit);
         }
         let challenge = self.store_peer_key(header.session, &plaintext)?;
         let secret = self.shared_secret_with(now, header.session)?;
@@ -378,7 +379,7 @@ impl Session {
         let welcome =
             [&header.counter.to_be_bytes()[..], &answer, &self.keys.public_key().unwrap_or_default()].concat();
         let reply = self.encryptor.encrypt_datagram(&cipher, DatagramKind::Welcome, header.session.get(), &welcome);
-        reply.map(|reply| DecryptedDatagram::Hello { reply }).ok_or(RejectReason::Crowded)
+        reply.map(|reply| DecryptedDatagram::Hello { reply }).ok_or(RejectReason::SessionTableFull)
     }
 
     fn decrypt_hello_reply(
@@ -391,12 +392,12 @@ impl Session {
         let (_, plaintext) = self.decrypt_datagram(header, None, self.id().get(), bytes)?;
         let [c0, c1, c2, c3, response @ ..] = self.store_peer_key(header.session, &plaintext)?;
         let counter = u32::from_be_bytes([c0, c1, c2, c3]);
-        let challenge = self.hellos.challenge(now, counter, from).ok_or(RejectReason::Unasked)?;
+        let challenge = self.hellos.challenge(now, counter, from).ok_or(RejectReason::UnsolicitedWelcome)?;
         // A peer that does not really hold that session's key gives a wrong answer.
         if response != challenge_response(self.shared_secret_with(now, header.session)?, challenge) {
-            return Err(RejectReason::Unasked);
+            return Err(RejectReason::UnsolicitedWelcome);
         }
-        let address = self.hellos.complete_handshake(counter).ok_or(RejectReason::Unasked)?;
+        let address = self.hellos.complete_handshake(counter).ok_or(RejectReason::UnsolicitedWelcome)?;
         self.addresses.record_hello_reply(now, from.ip(), header.key_id);
         self.verified_sessions.insert(address, header.session);
         let verified = self.senders.mark_verified(address, header.session);
@@ -425,20 +426,20 @@ impl Session {
         // An unverified member shares its address's budget with non-members, because members are easy to invent. A
         // non-member over its budget leaves no state, so it cannot evict others from the table.
         if !is_verified && !self.addresses.allow_request(now, from.ip()) {
-            return Err(RejectReason::StrangerBudget);
+            return Err(RejectReason::NonMemberRateLimit);
         }
         if !self.senders.record_counter(session, counter) {
-            return Err(RejectReason::Crowded);
+            return Err(RejectReason::SessionTableFull);
         }
         match member {
-            Some(id) if !self.senders.allow_datagram(now, id) => return Err(RejectReason::MemberBudget),
+            Some(id) if !self.senders.allow_datagram(now, id) => return Err(RejectReason::MemberRateLimit),
             Some(_) if is_verified => {}
             // A member whose session differs from the one in its metadata is answered like a non-member.
             Some(_) | None => self.addresses.record_received(now, from.ip(), bytes.len(), header.key_id),
         }
         let message = datagram::decode(&plaintext).map_err(|error| match error {
             DecodeError::Malformed | DecodeError::OutOfRange => RejectReason::Malformed,
-            DecodeError::UnknownKind => RejectReason::NewerMessage,
+            DecodeError::UnknownKind => RejectReason::UnknownMessageType,
         })?;
         Ok(DecryptedDatagram::Message { sender: Sender { address: from, session, member }, message })
     }
@@ -487,14 +488,14 @@ impl Session {
             return RejectReason::Replay;
         }
         self.is_session_used_by_other_host = true;
-        RejectReason::Overtaken
+        RejectReason::SessionUsedElsewhere
     }
 
     fn encrypt_hello(&mut self, cipher: &Cipher, now: Timestamp, to: SocketAddr) -> Option<Vec<u8>> {
         let counter = self.encryptor.counter()?;
-        let derived = self.keys.derive_key(b"peermon challenge 1", &counter.to_be_bytes());
+        let derived_key = self.keys.derive_key(b"peermon challenge 1", &counter.to_be_bytes());
         let mut challenge = Challenge::default();
-        challenge.copy_from_slice(&derived[..size_of::<Challenge>()]);
+        challenge.copy_from_slice(&derived_key[..size_of::<Challenge>()]);
         self.hellos.record_sent(now, counter, to, challenge);
         let hello = [&challenge[..], &self.keys.public_key().unwrap_or_default()].concat();
         self.encryptor.encrypt_datagram(cipher, DatagramKind::Hello, UNKNOWN_RECEIVER, &hello)

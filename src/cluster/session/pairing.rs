@@ -30,7 +30,7 @@ pub const KEY_CONFIRMATION_LEN: usize = 32;
 const CODE_DIGITS: usize = 9;
 
 /// The number of possible codes. Three guesses succeed once in 33 million invitations.
-const POSSIBLE_JOIN_CODES: u64 = 100_000_000;
+const JOIN_CODE_COUNT: u64 = 100_000_000;
 
 /// An invitation code. By design, only [`fmt::Display`] prints it.
 #[derive(Clone, PartialEq, Eq)]
@@ -41,17 +41,17 @@ pub struct JoinCode(String);
 pub enum JoinCodeError {
     /// It is not nine digits.
     #[error("a code has {CODE_DIGITS} digits, like 123-456-788")]
-    Digits,
+    InvalidFormat,
     /// The check digit is wrong.
     #[error("the code is mistyped: a digit is wrong or two are swapped")]
-    CheckDigit,
+    WrongCheckDigit,
 }
 
 impl JoinCode {
     /// Generates a code from system entropy.
     #[must_use]
     pub fn generate(entropy: u64) -> Self {
-        let payload = format!("{:08}", entropy % POSSIBLE_JOIN_CODES);
+        let payload = format!("{:08}", entropy % JOIN_CODE_COUNT);
         let check = check_digit(&payload);
         Self(format!("{payload}{check}"))
     }
@@ -73,11 +73,11 @@ impl FromStr for JoinCode {
     fn from_str(text: &str) -> Result<Self, JoinCodeError> {
         let digits: String = text.chars().filter(|char| !matches!(char, ' ' | '-' | '\t')).collect();
         if digits.len() != CODE_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(JoinCodeError::Digits);
+            return Err(JoinCodeError::InvalidFormat);
         }
         let (payload, check) = digits.split_at(CODE_DIGITS - 1);
         if check_digit(payload).to_string() != check {
-            return Err(JoinCodeError::CheckDigit);
+            return Err(JoinCodeError::WrongCheckDigit);
         }
         Ok(Self(digits))
     }
@@ -125,10 +125,10 @@ impl PairingRole {
 pub enum PairingError {
     /// It is another program, or another version.
     #[error("the peer does not use this version of the join protocol")]
-    Greeting,
+    ProtocolMismatch,
     /// It is not a group element, or it is a message for this side's own role.
     #[error("the message was altered in transit")]
-    Element,
+    InvalidGroupElement,
 }
 
 /// One side after its opening message. It can be used only once.
@@ -147,33 +147,33 @@ impl Pairing {
             PairingRole::Joiner => Spake2::start_a_with_rng(&password, &joiner, &inviter, entropy),
             PairingRole::Inviter => Spake2::start_b_with_rng(&password, &joiner, &inviter, entropy),
         };
-        let mut opening = [0; OPENING_MESSAGE_LEN];
-        opening[..PROTOCOL_IDENTIFIER.len()].copy_from_slice(PROTOCOL_IDENTIFIER);
-        opening[PROTOCOL_IDENTIFIER.len()..].copy_from_slice(&spake2_message);
-        (Self { role, exchange }, opening)
+        let mut opening_message = [0; OPENING_MESSAGE_LEN];
+        opening_message[..PROTOCOL_IDENTIFIER.len()].copy_from_slice(PROTOCOL_IDENTIFIER);
+        opening_message[PROTOCOL_IDENTIFIER.len()..].copy_from_slice(&spake2_message);
+        (Self { role, exchange }, opening_message)
     }
 
     /// Processes the peer's opening message. This does not yet show whether the peer knows the code.
-    pub fn finish(self, opening: &[u8; OPENING_MESSAGE_LEN]) -> Result<Paired, PairingError> {
-        let spake2_message = opening.strip_prefix(PROTOCOL_IDENTIFIER).ok_or(PairingError::Greeting)?;
-        let secret = self.exchange.finish(spake2_message).map_err(|_| PairingError::Element)?;
-        Ok(Paired { role: self.role, secret: Hkdf::new(None, &secret) })
+    pub fn finish(self, opening_message: &[u8; OPENING_MESSAGE_LEN]) -> Result<PairingSecret, PairingError> {
+        let spake2_message = opening_message.strip_prefix(PROTOCOL_IDENTIFIER).ok_or(PairingError::ProtocolMismatch)?;
+        let secret = self.exchange.finish(spake2_message).map_err(|_| PairingError::InvalidGroupElement)?;
+        Ok(PairingSecret { role: self.role, secret: Hkdf::new(None, &secret) })
     }
 }
 
 /// A secret that is equal on both sides if they used the same code, and unrelated otherwise.
-pub struct Paired {
+pub struct PairingSecret {
     role: PairingRole,
     secret: Hkdf<Sha256>,
 }
 
-impl fmt::Debug for Paired {
+impl fmt::Debug for PairingSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Paired").field("role", &self.role).finish_non_exhaustive()
+        f.debug_struct("PairingSecret").field("role", &self.role).finish_non_exhaustive()
     }
 }
 
-impl Paired {
+impl PairingSecret {
     /// The proof that this side knows the code. The inviter sends it only after verifying the joiner's proof.
     #[must_use]
     pub fn key_confirmation(&self) -> [u8; KEY_CONFIRMATION_LEN] {
@@ -247,7 +247,7 @@ mod tests {
     }
 
     /// Runs both sides, each with its own code.
-    fn pair(codes: [u64; 2]) -> [Paired; 2] {
+    fn pair(codes: [u64; 2]) -> [PairingSecret; 2] {
         let (inviter, to_joiner) = start(PairingRole::Inviter, codes[0], 1);
         let (joiner, to_inviter) = start(PairingRole::Joiner, codes[1], 2);
         [inviter.finish(&to_inviter).unwrap(), joiner.finish(&to_joiner).unwrap()]
@@ -282,11 +282,11 @@ mod tests {
     #[test]
     fn reflected_or_invalid_opening_message_is_rejected() {
         for role in [PairingRole::Inviter, PairingRole::Joiner] {
-            let (pairing, opening) = start(role, 7, 1);
-            assert_eq!(pairing.finish(&opening).err(), Some(PairingError::Element));
+            let (pairing, opening_message) = start(role, 7, 1);
+            assert_eq!(pairing.finish(&opening_message).err(), Some(PairingError::InvalidGroupElement));
         }
         let (pairing, _) = start(PairingRole::Joiner, 7, 1);
-        assert_eq!(pairing.finish(&[b'x'; OPENING_MESSAGE_LEN]).err(), Some(PairingError::Greeting));
+        assert_eq!(pairing.finish(&[b'x'; OPENING_MESSAGE_LEN]).err(), Some(PairingError::ProtocolMismatch));
     }
 
     #[test]
@@ -296,7 +296,7 @@ mod tests {
             for other in ('0'..='9').filter(|other| *other != digit) {
                 let mut mistyped = code.clone();
                 mistyped.replace_range(index..=index, &other.to_string());
-                assert_eq!(mistyped.parse::<JoinCode>(), Err(JoinCodeError::CheckDigit), "{mistyped}");
+                assert_eq!(mistyped.parse::<JoinCode>(), Err(JoinCodeError::WrongCheckDigit), "{mistyped}");
             }
         }
     }

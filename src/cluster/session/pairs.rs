@@ -50,22 +50,22 @@ impl Session {
         if !self.id().has_key() || !session.has_key() {
             return Ok(None);
         }
-        let (pair, budget) = match self.senders.pairwise_key_mut(session) {
-            Some(pair) => (pair, &mut self.key_agreement_rate_limits[0]),
+        let (key_state, agreement_rate_limit) = match self.senders.pairwise_key_mut(session) {
+            Some(key_state) => (key_state, &mut self.key_agreement_rate_limits[0]),
             None => (
-                self.peer_keys.touch(session).ok_or(RejectReason::DoesNotOpen)?,
+                self.peer_keys.touch(session).ok_or(RejectReason::DecryptionFailed)?,
                 &mut self.key_agreement_rate_limits[1],
             ),
         };
-        let key = match pair {
+        let key = match key_state {
             PairwiseKeyState::Agreed(secret) => return Ok(Some(*secret)),
             PairwiseKeyState::Pending(key) => key,
         };
-        if !budget.try_take(now) {
-            return Err(RejectReason::StrangerBudget);
+        if !agreement_rate_limit.try_take(now) {
+            return Err(RejectReason::NonMemberRateLimit);
         }
         let secret = self.keys.shared_secret(key).ok_or(RejectReason::Malformed)?;
-        *pair = PairwiseKeyState::Agreed(secret);
+        *key_state = PairwiseKeyState::Agreed(secret);
         Ok(Some(secret))
     }
 
@@ -88,7 +88,7 @@ impl Session {
                 let plaintext = self.encryptor.decrypt_datagram(&cipher, header, receiver, bytes)?;
                 Some((cipher, plaintext))
             })
-            .ok_or(RejectReason::DoesNotOpen)
+            .ok_or(RejectReason::DecryptionFailed)
     }
 }
 

@@ -78,7 +78,7 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
         let expected = if (number as usize) < EVICTED_SESSIONS_MAX + NON_MEMBER_SESSIONS_MAX {
             Ok(())
         } else {
-            Err(RejectReason::Crowded)
+            Err(RejectReason::SessionTableFull)
         };
         assert_eq!(opened.map(|_| ()), expected, "{number}");
         if number < 3_000 {
@@ -99,7 +99,7 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
     assert!(host.decrypt_incoming(NOW, address(3), &heartbeat(&mut forger, &restarted)).is_ok());
     assert!(host.decrypt_incoming(NOW, address(2), &heartbeat(&mut peer, &restarted)).is_ok());
     for datagram in early_datagrams.iter().chain([&from_peer]) {
-        assert_eq!(host.decrypt_incoming(NOW, address(5), datagram), Err(RejectReason::DoesNotOpen));
+        assert_eq!(host.decrypt_incoming(NOW, address(5), datagram), Err(RejectReason::DecryptionFailed));
     }
 }
 
@@ -115,7 +115,7 @@ fn session_tables_stay_bounded_under_member_churn() {
         host.add_member(NOW, member(host_number, peer_session.id()));
         let datagram = heartbeat(&mut peer_session, &host_member);
         let opened = host.decrypt_incoming(NOW, address(host_number), &datagram);
-        assert!(opened.is_ok() || opened == Err(RejectReason::Crowded), "{opened:?}");
+        assert!(opened.is_ok() || opened == Err(RejectReason::SessionTableFull), "{opened:?}");
         assert!(host.decrypt_incoming(NOW, address(7), &datagram).is_err());
         if number.is_multiple_of(3) {
             host.remove_member(member(host_number, peer_session.id()).id);
@@ -173,7 +173,7 @@ fn hello_flood_is_limited_to_32_replies_per_second() {
                     assert!(reply.len() <= hello.len());
                     replies += 1;
                 }
-                other => assert_eq!(other, Err(RejectReason::HelloBudget)),
+                other => assert_eq!(other, Err(RejectReason::HelloRateLimit)),
             }
         }
     }
@@ -206,7 +206,7 @@ fn member_is_limited_to_256_datagrams_per_second() {
         for _ in 0..5 {
             match host.decrypt_incoming(now, address(2), &heartbeat(&mut faulty, &host_member)) {
                 Ok(_) => accepted += 1,
-                Err(reason) => assert_eq!(reason, RejectReason::MemberBudget),
+                Err(reason) => assert_eq!(reason, RejectReason::MemberRateLimit),
             }
         }
     }
@@ -227,7 +227,7 @@ fn unverified_members_share_address_rate_limit() {
         let sender = &mut forged_members[millisecond as usize % 40];
         match host.decrypt_incoming(now, address(2), &heartbeat(sender, &host_member)) {
             Ok(_) => accepted += 1,
-            Err(reason) => assert_eq!(reason, RejectReason::StrangerBudget),
+            Err(reason) => assert_eq!(reason, RejectReason::NonMemberRateLimit),
         }
     }
     assert!((128 + 639..=128 + 641).contains(&accepted), "{accepted}");
@@ -340,7 +340,7 @@ proptest! {
         let cipher = faulty.keyring.keys()[0].cluster_cipher();
         let bytes = faulty.encryptor.encrypt_datagram(&cipher, DatagramKind::Data, host.id().get(), &text).unwrap();
         let result = host.decrypt_incoming(NOW, address(2), &bytes);
-        prop_assert!(matches!(result, Err(RejectReason::Malformed | RejectReason::NewerMessage)), "{:?}", result);
+        prop_assert!(matches!(result, Err(RejectReason::Malformed | RejectReason::UnknownMessageType)), "{:?}", result);
         prop_assert_eq!(host.decrypt_incoming(NOW, address(2), &bytes), Err(RejectReason::Replay));
     }
 }
@@ -382,7 +382,7 @@ fn hello_reply_is_unforgeable_and_same_size_as_hello() {
     attacker.encryptor.start_session(victim.id());
     let forged =
         attacker.encryptor.encrypt_datagram(&cipher, DatagramKind::Welcome, header.session.get(), &welcome).unwrap();
-    assert_eq!(requester.decrypt_incoming(NOW, address(2), &forged), Err(RejectReason::Unasked));
+    assert_eq!(requester.decrypt_incoming(NOW, address(2), &forged), Err(RejectReason::UnsolicitedWelcome));
     // The real host's welcome is still accepted.
     let mut victim = victim;
     let Ok(DecryptedDatagram::Hello { reply }) = victim.decrypt_incoming(NOW, address(1), &hello) else {
@@ -399,7 +399,7 @@ fn cluster_key_holder_cannot_impersonate_or_eavesdrop() {
     let genuine = heartbeat(&mut peer, &host_member);
     attacker.encryptor.start_session(peer.id());
     let forged = heartbeat(&mut attacker, &host_member);
-    assert_eq!(host.decrypt_incoming(NOW, address(2), &forged), Err(RejectReason::DoesNotOpen));
+    assert_eq!(host.decrypt_incoming(NOW, address(2), &forged), Err(RejectReason::DecryptionFailed));
     assert!(host.decrypt_incoming(NOW, address(2), &genuine).is_ok());
     // The forgery does not use up that session's counters either.
     assert!(
@@ -411,6 +411,6 @@ fn cluster_key_holder_cannot_impersonate_or_eavesdrop() {
     let secret = attacker.keys.shared_secret(&peer.public_key().unwrap());
     assert_eq!(
         attacker.decrypt_datagram(&header, secret, host.id().get(), &genuine).map(|_| ()),
-        Err(RejectReason::DoesNotOpen)
+        Err(RejectReason::DecryptionFailed)
     );
 }

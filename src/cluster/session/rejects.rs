@@ -12,7 +12,7 @@ pub enum RejectReason {
     /// The sender's address is not in valid_ips.
     Address,
     /// Wrong magic, length or kind: another program, or noise.
-    NotOurs,
+    NotPeermon,
     /// A wire version above ours.
     NewerVersion,
     /// A wire version below ours.
@@ -24,25 +24,25 @@ pub enum RejectReason {
     /// Its counter was already seen in that session, or is too old to check.
     Replay,
     /// Authentication failed.
-    DoesNotOpen,
+    DecryptionFailed,
     /// An unsolicited or late welcome.
-    Unasked,
+    UnsolicitedWelcome,
     /// A member exceeded its rate limit.
-    MemberBudget,
+    MemberRateLimit,
     /// Non-members at one address exceeded their rate limit.
-    StrangerBudget,
+    NonMemberRateLimit,
     /// One address sent too many hellos.
-    HelloBudget,
+    HelloRateLimit,
     /// The session is unknown and the session table is full. This host is about to start a new session.
-    Crowded,
+    SessionTableFull,
     /// A peer reports a counter in this host's session that this host has not reached.
-    Overtaken,
+    SessionUsedElsewhere,
     /// It was decrypted but contains a forged record. Its other records are accepted.
     Forged,
     /// It was decrypted but is not a valid message.
     Malformed,
     /// It was decrypted but has a message type that this version does not know.
-    NewerMessage,
+    UnknownMessageType,
 }
 
 impl RejectReason {
@@ -50,22 +50,22 @@ impl RejectReason {
     pub const ALL: [Self; 18] = [
         Self::Late,
         Self::Address,
-        Self::NotOurs,
+        Self::NotPeermon,
         Self::NewerVersion,
         Self::OlderVersion,
         Self::UnknownKey,
         Self::OwnSession,
         Self::Replay,
-        Self::DoesNotOpen,
-        Self::Unasked,
-        Self::MemberBudget,
-        Self::StrangerBudget,
-        Self::HelloBudget,
-        Self::Crowded,
-        Self::Overtaken,
+        Self::DecryptionFailed,
+        Self::UnsolicitedWelcome,
+        Self::MemberRateLimit,
+        Self::NonMemberRateLimit,
+        Self::HelloRateLimit,
+        Self::SessionTableFull,
+        Self::SessionUsedElsewhere,
         Self::Forged,
         Self::Malformed,
-        Self::NewerMessage,
+        Self::UnknownMessageType,
     ];
 
     /// The stable name in `--status` and its JSON.
@@ -74,22 +74,22 @@ impl RejectReason {
         match self {
             Self::Late => "late",
             Self::Address => "address",
-            Self::NotOurs => "not_ours",
+            Self::NotPeermon => "not_ours",
             Self::NewerVersion => "newer_version",
             Self::OlderVersion => "older_version",
             Self::UnknownKey => "unknown_key",
             Self::OwnSession => "own_session",
             Self::Replay => "replay",
-            Self::DoesNotOpen => "does_not_open",
-            Self::Unasked => "unasked_welcome",
-            Self::MemberBudget => "member_budget",
-            Self::StrangerBudget => "stranger_budget",
-            Self::HelloBudget => "hello_budget",
-            Self::Crowded => "crowded",
-            Self::Overtaken => "overtaken",
+            Self::DecryptionFailed => "does_not_open",
+            Self::UnsolicitedWelcome => "unasked_welcome",
+            Self::MemberRateLimit => "member_budget",
+            Self::NonMemberRateLimit => "stranger_budget",
+            Self::HelloRateLimit => "hello_budget",
+            Self::SessionTableFull => "crowded",
+            Self::SessionUsedElsewhere => "overtaken",
             Self::Forged => "forged",
             Self::Malformed => "malformed",
-            Self::NewerMessage => "newer_message",
+            Self::UnknownMessageType => "newer_message",
         }
     }
 
@@ -105,24 +105,26 @@ impl RejectReason {
         match self {
             Self::Late => "queued for over a second because this host was overloaded or suspended",
             Self::Address => "the sender's address is not in valid_ips",
-            Self::NotOurs => "not a peermon datagram; another program may be using this port",
+            Self::NotPeermon => "not a peermon datagram; another program may be using this port",
             Self::OlderVersion => "sent by an older peermon (wire version 1); upgrade that host",
             Self::NewerVersion => "sent by a newer peermon with an incompatible protocol; upgrade this host",
             Self::UnknownKey => "encrypted with a key that this host does not have, or only one side has a key",
             Self::OwnSession => "sent by this host (it is in its own seed list) or by a clone of it",
             Self::Replay => "duplicated by the network or replayed",
-            Self::DoesNotOpen => {
+            Self::DecryptionFailed => {
                 "decryption failed: another network name, sent before this daemon restarted, or corrupted"
             }
-            Self::Unasked => "unsolicited or late handshake response",
-            Self::MemberBudget => "a member exceeded its rate limit",
-            Self::StrangerBudget => "unverified hosts at one address exceeded their rate limit",
-            Self::HelloBudget => "too many handshakes from one address",
-            Self::Crowded => "the session table is full; this host is starting a new session",
-            Self::Overtaken => "a clone or another key holder is using this host's session; starting a new one",
+            Self::UnsolicitedWelcome => "unsolicited or late handshake response",
+            Self::MemberRateLimit => "a member exceeded its rate limit",
+            Self::NonMemberRateLimit => "unverified hosts at one address exceeded their rate limit",
+            Self::HelloRateLimit => "too many handshakes from one address",
+            Self::SessionTableFull => "the session table is full; this host is starting a new session",
+            Self::SessionUsedElsewhere => {
+                "a clone or another key holder is using this host's session; starting a new one"
+            }
             Self::Forged => "a key holder forged or altered another host's record",
             Self::Malformed => "invalid message from a faulty or malicious key holder",
-            Self::NewerMessage => "unknown message type, sent by a newer peermon",
+            Self::UnknownMessageType => "unknown message type, sent by a newer peermon",
         }
     }
 }
@@ -130,30 +132,30 @@ impl RejectReason {
 /// The count for each reason.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RejectCounters {
-    counts: [RejectTally; RejectReason::ALL.len()],
+    counts: [RejectStats; RejectReason::ALL.len()],
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct RejectTally {
+struct RejectStats {
     count: u64,
     last_sender: Option<IpAddr>,
 }
 
 impl RejectCounters {
     pub fn record(&mut self, reason: RejectReason, sender: IpAddr) {
-        let tally = &mut self.counts[reason as usize];
-        tally.count = tally.count.saturating_add(1);
-        tally.last_sender = Some(sender);
+        let stats = &mut self.counts[reason as usize];
+        stats.count = stats.count.saturating_add(1);
+        stats.last_sender = Some(sender);
     }
 
     /// The reasons that occurred, most frequent first.
     pub fn list(&self) -> Vec<RejectCount> {
-        let occurred = RejectReason::ALL.into_iter().zip(&self.counts).filter(|(_, tally)| tally.count > 0);
-        let mut list: Vec<RejectCount> = occurred
-            .map(|(reason, tally)| RejectCount {
+        let nonzero_counts = RejectReason::ALL.into_iter().zip(&self.counts).filter(|(_, stats)| stats.count > 0);
+        let mut list: Vec<RejectCount> = nonzero_counts
+            .map(|(reason, stats)| RejectCount {
                 reason: reason.as_str().to_owned(),
-                count: tally.count,
-                last_sender: tally.last_sender,
+                count: stats.count,
+                last_sender: stats.last_sender,
             })
             .collect();
         list.sort_by_key(|reject| std::cmp::Reverse(reject.count));
@@ -181,8 +183,8 @@ mod tests {
         let sender = |host| IpAddr::from([192, 0, 2, host]);
         let mut rejects = RejectCounters::default();
         rejects.record(RejectReason::Replay, sender(1));
-        rejects.record(RejectReason::NotOurs, sender(2));
-        rejects.record(RejectReason::NotOurs, sender(3));
+        rejects.record(RejectReason::NotPeermon, sender(2));
+        rejects.record(RejectReason::NotPeermon, sender(3));
         let listed: Vec<_> =
             rejects.list().into_iter().map(|reject| (reject.reason, reject.count, reject.last_sender)).collect();
         let expected = [("not_ours", 2, sender(3)), ("replay", 1, sender(1))];

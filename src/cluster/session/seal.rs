@@ -6,7 +6,7 @@ use aes_gcm_siv::{Nonce, Tag};
 use super::keyring::Cipher;
 use super::rejects::RejectReason;
 use crate::model::SessionId;
-use crate::wire::limits::{DATAGRAM_MAX, SEAL_OVERHEAD};
+use crate::wire::limits::{DATAGRAM_MAX, ENCRYPTION_OVERHEAD};
 
 /// The first byte of every datagram. It cannot start any text, so text protocols are rejected.
 const MAGIC: u8 = 0xb5;
@@ -15,14 +15,14 @@ const MAGIC: u8 = 0xb5;
 const VERSION: u8 = 2;
 
 /// The highest version that is attributed to a newer peermon. Higher values are noise.
-const RECOGNIZED_NEWER_VERSION_COUNT: u8 = 16;
+const VERSIONS_AHEAD_MAX: u8 = 16;
 
 /// Magic, version, kind, key id, session, counter.
 const HEADER_LEN: usize = 16;
 
 const AUTH_TAG_LEN: usize = 16;
 
-const _: () = assert!(HEADER_LEN + AUTH_TAG_LEN == SEAL_OVERHEAD, "wire reserves room for this");
+const _: () = assert!(HEADER_LEN + AUTH_TAG_LEN == ENCRYPTION_OVERHEAD, "wire reserves room for this");
 
 /// The placeholder for an unknown receiver session. Only hellos use it.
 pub(super) const UNKNOWN_RECEIVER: u64 = 0;
@@ -55,28 +55,28 @@ impl Header {
     pub fn read(datagram: &[u8]) -> Result<Self, RejectReason> {
         let (Some((header, _)), true) = (datagram.split_first_chunk::<HEADER_LEN>(), datagram.len() <= DATAGRAM_MAX)
         else {
-            return Err(RejectReason::NotOurs);
+            return Err(RejectReason::NotPeermon);
         };
         let [magic, version, kind, key_id, rest @ ..] = *header;
-        if magic != MAGIC || datagram.len() < SEAL_OVERHEAD {
-            return Err(RejectReason::NotOurs);
+        if magic != MAGIC || datagram.len() < ENCRYPTION_OVERHEAD {
+            return Err(RejectReason::NotPeermon);
         }
         if (1..VERSION).contains(&version) {
             return Err(RejectReason::OlderVersion);
         }
         if version != VERSION {
-            let is_newer = (VERSION + 1..=VERSION + RECOGNIZED_NEWER_VERSION_COUNT).contains(&version);
-            return Err(if is_newer { RejectReason::NewerVersion } else { RejectReason::NotOurs });
+            let is_newer = (VERSION + 1..=VERSION + VERSIONS_AHEAD_MAX).contains(&version);
+            return Err(if is_newer { RejectReason::NewerVersion } else { RejectReason::NotPeermon });
         }
         let kind = match kind {
             1 => DatagramKind::Hello,
             2 => DatagramKind::Welcome,
             3 => DatagramKind::Data,
-            _ => return Err(RejectReason::NotOurs),
+            _ => return Err(RejectReason::NotPeermon),
         };
         let [s0, s1, s2, s3, s4, s5, s6, s7, c0, c1, c2, c3] = rest;
         let session =
-            SessionId::new(u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7])).ok_or(RejectReason::NotOurs)?;
+            SessionId::new(u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7])).ok_or(RejectReason::NotPeermon)?;
         Ok(Self { kind, key_id, session, counter: u32::from_be_bytes([c0, c1, c2, c3]) })
     }
 
@@ -142,7 +142,7 @@ impl DatagramEncryptor {
     ) -> Option<Vec<u8>> {
         let header = Header { kind, key_id: cipher.key_id, session: self.session, counter: self.counter()? };
         self.counter += 1;
-        let mut datagram = Vec::with_capacity(SEAL_OVERHEAD + plaintext.len());
+        let mut datagram = Vec::with_capacity(ENCRYPTION_OVERHEAD + plaintext.len());
         datagram.extend(header.write());
         datagram.extend(plaintext);
         let tag = cipher

@@ -67,7 +67,7 @@ pub(super) struct SenderTable {
     evicted_counters: BTreeMap<SessionId, u32>,
     /// Whether `evicted_counters` has overflowed, so that an unknown session may have been heard before.
     is_session_table_full: bool,
-    rejected: LruMap<SessionId, ReplayRejectionState>,
+    replay_rejections: LruMap<SessionId, ReplayRejectionState>,
 }
 
 /// A member.
@@ -122,7 +122,7 @@ impl SenderTable {
             non_member_replay_windows: LruMap::new(NON_MEMBER_SESSIONS_MAX),
             evicted_counters: BTreeMap::new(),
             is_session_table_full: false,
-            rejected: LruMap::new(REJECTED_SESSIONS_MAX),
+            replay_rejections: LruMap::new(REJECTED_SESSIONS_MAX),
         }
     }
 
@@ -137,8 +137,8 @@ impl SenderTable {
             .filter(|id| self.members.get(*id).is_some_and(|peer| peer.is_valid_session(now, session)));
         let first = owners.next()?;
         let has_address = |id: &NodeId| {
-            let advertised = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
-            advertised == Some(address.to_canonical())
+            let advertised_ip = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
+            advertised_ip == Some(address.to_canonical())
         };
         if has_address(&first) { Some(first) } else { owners.find(has_address).or(Some(first)) }
     }
@@ -159,7 +159,10 @@ impl SenderTable {
     /// Records an authenticated `counter` in `session`. Returns false if an unknown session cannot be distinguished
     /// from a forgotten one, in which case the datagram must be rejected.
     pub fn record_counter(&mut self, session: SessionId, counter: u32) -> bool {
-        self.rejected.get_mut(session).into_iter().for_each(|rejected| rejected.consecutive_rejections = 0);
+        self.replay_rejections
+            .get_mut(session)
+            .into_iter()
+            .for_each(|replay_rejections| replay_rejections.consecutive_rejections = 0);
         if let Some(window) = self.member_replay_windows.get_mut(&session) {
             window.mark_seen(counter);
         } else if let Some(window) = self.non_member_replay_windows.touch(session) {
@@ -167,7 +170,7 @@ impl SenderTable {
         } else {
             let Some(mut window) = self.take_non_member_replay_window(session) else { return false };
             window.mark_seen(counter);
-            self.keep_non_member_window(session, window);
+            self.store_non_member_window(session, window);
         }
         true
     }
@@ -178,19 +181,19 @@ impl SenderTable {
     pub fn record_rejected_counter(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
         let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session));
         let highest = window.map_or_else(|| self.evicted_counters.get(&session).copied(), ReplayWindow::highest)?;
-        if self.rejected.touch(session).is_none() {
-            self.rejected.insert(session, ReplayRejectionState::default());
+        if self.replay_rejections.touch(session).is_none() {
+            self.replay_rejections.insert(session, ReplayRejectionState::default());
         }
-        let rejected = self.rejected.get_mut(session)?;
-        rejected.consecutive_rejections += 1;
+        let replay_rejections = self.replay_rejections.get_mut(session)?;
+        replay_rejections.consecutive_rejections += 1;
         let is_duplicate = u64::from(counter) + REPLAY_WINDOW_SIZE > u64::from(highest)
-            && rejected.consecutive_rejections < CONSECUTIVE_DUPLICATES_MAX;
+            && replay_rejections.consecutive_rejections < CONSECUTIVE_DUPLICATES_MAX;
         if is_duplicate
-            || rejected.notified_at.is_some_and(|notified_at| now.since(notified_at) < REPLAY_NOTICE_INTERVAL)
+            || replay_rejections.notified_at.is_some_and(|notified_at| now.since(notified_at) < REPLAY_NOTICE_INTERVAL)
         {
             return None;
         }
-        rejected.notified_at = Some(now);
+        replay_rejections.notified_at = Some(now);
         Some(highest)
     }
 
@@ -269,7 +272,7 @@ impl SenderTable {
         self.member_replay_windows =
             self.advertised_sessions.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
         self.non_member_replay_windows.clear();
-        self.rejected.clear();
+        self.replay_rejections.clear();
         self.evicted_counters.clear();
         self.is_session_table_full = false;
     }
@@ -309,11 +312,11 @@ impl SenderTable {
 
     /// Removes and returns the window of an unclaimed session. `None` means that its state may have been forgotten.
     fn take_non_member_replay_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
-        let known = self
+        let known_window = self
             .non_member_replay_windows
             .remove(session)
             .or_else(|| self.evicted_counters.remove(&session).map(ReplayWindow::from_highest));
-        known.or_else(|| (!self.is_session_table_full).then_some(ReplayWindow::EMPTY))
+        known_window.or_else(|| (!self.is_session_table_full).then_some(ReplayWindow::EMPTY))
     }
 
     fn remove_advertised_session(&mut self, session: SessionId, id: NodeId) {
@@ -321,11 +324,11 @@ impl SenderTable {
         if self.members_advertising_session(session).next().is_none()
             && let Some(window) = self.member_replay_windows.remove(&session)
         {
-            self.keep_non_member_window(session, window);
+            self.store_non_member_window(session, window);
         }
     }
 
-    fn keep_non_member_window(&mut self, session: SessionId, window: ReplayWindow) {
+    fn store_non_member_window(&mut self, session: SessionId, window: ReplayWindow) {
         if window.highest().is_none() {
             return;
         }

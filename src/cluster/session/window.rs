@@ -47,11 +47,13 @@ impl ReplayWindow {
             self.seen_counters = None;
         } else {
             // The skipped counters were not seen. Clear their bits, which belonged to counters that leave the window.
-            let mut skipped = self.next_counter;
-            while skipped < counter {
-                let whole_word = skipped.is_multiple_of(BITS_PER_WORD) && counter - skipped >= BITS_PER_WORD;
-                *self.bitmap_word_mut(skipped) &= if whole_word { 0 } else { !bit_mask(skipped) };
-                skipped += if whole_word { BITS_PER_WORD } else { 1 };
+            let mut skipped_counter = self.next_counter;
+            while skipped_counter < counter {
+                let can_clear_whole_word =
+                    skipped_counter.is_multiple_of(BITS_PER_WORD) && counter - skipped_counter >= BITS_PER_WORD;
+                *self.bitmap_word_mut(skipped_counter) &=
+                    if can_clear_whole_word { 0 } else { !bit_mask(skipped_counter) };
+                skipped_counter += if can_clear_whole_word { BITS_PER_WORD } else { 1 };
             }
         }
         if counter + REPLAY_WINDOW_SIZE >= self.next_counter {

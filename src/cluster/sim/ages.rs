@@ -40,7 +40,7 @@ impl Fleet {
     /// Finds rows that understate their age by more than `transit_time` or show another host's metrics, with the size
     /// of each error.
     #[must_use]
-    pub fn find_row_age_or_origin_errors(&self, transit_time: Duration) -> Vec<String> {
+    pub fn find_sample_mismatches(&self, transit_time: Duration) -> Vec<String> {
         let Some(samples) = &self.world.load_sample_origins else { return Vec::new() };
         let mut errors = Vec::new();
         for observer in self.live_hosts() {

@@ -16,7 +16,7 @@ pub(super) enum RelayBehaviour {
 
 impl RelayBehaviour {
     /// Applies the behaviour to a message from the host with this id.
-    pub fn rewriter(self) -> fn(NodeId, Message) -> Message {
+    pub fn message_transform(self) -> fn(NodeId, Message) -> Message {
         match self {
             Self::Honest => |_, message| message,
             Self::ForgesIdleReports => forge_idle_reports,

@@ -69,7 +69,7 @@ pub(super) struct NewerVersionData {
     /// The same for its relayed record of the unknown kind.
     pub unknown: Option<(Version, Body)>,
     /// How many records of the unknown kind came from that host itself.
-    pub direct_record_count: u32,
+    pub unrelayed_record_count: u32,
 }
 
 /// One machine.
@@ -340,15 +340,17 @@ impl SimHost {
     /// Performs all pending actions of its daemon.
     fn run_actions(&mut self, world: &mut World) {
         let now = self.clock(world.now);
-        let rewrite = match &self.config {
+        let transform_message = match &self.config {
             HostConfig { is_newer_version: true, .. } => add_newer_version_data,
-            HostConfig { relay_behaviour, .. } => relay_behaviour.rewriter(),
+            HostConfig { relay_behaviour, .. } => relay_behaviour.message_transform(),
         };
-        while let Some(action) = self.daemon.as_mut().and_then(|daemon| daemon.poll_with_rewrite(now, rewrite)) {
+        while let Some(action) =
+            self.daemon.as_mut().and_then(|daemon| daemon.poll_with_message_transform(now, transform_message))
+        {
             match action {
                 IoAction::Transmission(transmit) => self.send(world, transmit),
                 IoAction::Backfill(..) | IoAction::JobList(..) => {}
-                IoAction::Measure => {
+                IoAction::SampleMetrics => {
                     let facts = world.assign_sample_id(self.facts.clone(), self);
                     if let Some(daemon) = &mut self.daemon {
                         daemon.handle_gpu_sample(now, &facts);
@@ -377,7 +379,7 @@ impl SimHost {
             }
             TransmitContent::Hello => "hello",
             TransmitContent::Welcome => "welcome",
-            TransmitContent::Notice => "notice",
+            TransmitContent::ReplayNotice => "notice",
         };
         let from = source_address(self.address, matches!(source_kind, TransmitSource::Reply(_)));
         for bytes in datagrams {
@@ -405,7 +407,7 @@ impl SimHost {
         for Aged { value, .. } in message.records() {
             if sender.member == Some(value.id()) {
                 if matches!(value, Record::Unknown(_)) {
-                    self.newer_version_data.entry(value.id()).or_default().direct_record_count += 1;
+                    self.newer_version_data.entry(value.id()).or_default().unrelayed_record_count += 1;
                 }
                 continue;
             }

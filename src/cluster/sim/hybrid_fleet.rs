@@ -212,9 +212,9 @@ impl HybridFleet {
     }
 
     /// Samples the ages, in T, of all entries in the tables of the complete hosts.
-    pub fn sample_report_ages(&self, survey: &mut HostTableStatistics) {
+    pub fn sample_report_ages(&self, statistics: &mut HostTableStatistics) {
         let live_ids = self.topology.ids.iter().copied().map(|id| (id, false)).collect();
-        survey.sample_host_pairs(&self.fleet, self.topology.interval, &live_ids, self.fleet.live_hosts());
+        statistics.sample_host_pairs(&self.fleet, self.topology.interval, &live_ids, self.fleet.live_hosts());
     }
 
     /// The total traffic of the complete hosts.
@@ -341,8 +341,9 @@ impl TrafficGenerator {
     }
 
     fn schedule(&mut self, world: &mut World) {
-        let heartbeat = (!self.fully_simulated_watchers.is_empty()).then_some(self.next_heartbeat_at);
-        let deadline = [self.next_batch_at, heartbeat].into_iter().flatten().fold(self.next_report_at, Timestamp::min);
+        let heartbeat_deadline = (!self.fully_simulated_watchers.is_empty()).then_some(self.next_heartbeat_at);
+        let deadline =
+            [self.next_batch_at, heartbeat_deadline].into_iter().flatten().fold(self.next_report_at, Timestamp::min);
         let deadline = deadline.max(world.now);
         if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
             self.scheduled_at = Some(deadline);
@@ -371,13 +372,13 @@ impl TrafficGenerator {
                 self.send(world, to, &reply);
             }
             Message::Look { known } => {
-                let newer = known.iter().filter_map(|known| {
+                let newer_reports = known.iter().filter_map(|known| {
                     let latest_report = topology.latest_report(world.now, known.id)?;
                     // A very recent report has not reached every host yet.
                     let has_reached_all_hosts = latest_report.age.as_duration() > topology.interval / 2;
                     (latest_report.value.version() > known.version && has_reached_all_hosts).then_some(latest_report)
                 });
-                let records: Vec<Aged<Record>> = newer.collect();
+                let records: Vec<Aged<Record>> = newer_reports.collect();
                 if !records.is_empty() {
                     self.send(world, to, &Message::Found { records });
                 }
@@ -431,16 +432,16 @@ impl ClusterTopology {
     /// The complete hosts among the next three on the ring.
     fn fully_simulated_watchers(&self, number: usize) -> Vec<NodeId> {
         let distance = |id: NodeId| id.as_u64().wrapping_sub(self.ids[number].as_u64()) & ((1 << 48) - 1);
-        let mut nearest: Vec<(u64, usize)> = self
+        let mut nearest_successors: Vec<(u64, usize)> = self
             .ids
             .iter()
             .enumerate()
             .filter(|(other, _)| *other != number)
             .map(|(other, id)| (distance(*id), other))
             .collect();
-        nearest.select_nth_unstable(WATCHERS_PER_HOST);
-        nearest.truncate(WATCHERS_PER_HOST);
-        nearest
+        nearest_successors.select_nth_unstable(WATCHERS_PER_HOST);
+        nearest_successors.truncate(WATCHERS_PER_HOST);
+        nearest_successors
             .into_iter()
             .filter(|(_, other)| *other < self.fully_simulated_count)
             .map(|(_, other)| self.ids[other])

@@ -127,8 +127,8 @@ impl HostTableStatistics {
             .chunks(bucket_width.max(1))
             .map(|bucket| bucket.iter().sum::<u64>() as f64 / total)
             .collect();
-        let oldest = age_distribution.iter().rposition(|share| *share > 0.0).map_or(0, |index| index + 1);
-        age_distribution.truncate(oldest);
+        let used_bucket_count = age_distribution.iter().rposition(|share| *share > 0.0).map_or(0, |index| index + 1);
+        age_distribution.truncate(used_bucket_count);
         age_distribution
     }
 
@@ -357,6 +357,6 @@ impl Fleet {
         self.hosts[observer]
             .newer_version_data
             .get(&subject)
-            .map_or(0, |received_data| received_data.direct_record_count)
+            .map_or(0, |received_data| received_data.unrelayed_record_count)
     }
 }

@@ -99,15 +99,15 @@ impl NeighbourTable {
             self.entries.len() >= GC_SOFT_LIMIT_ENTRIES && now.since(self.last_forced_gc_time) > EVICTION_AGE_MIN;
         if needs_gc || self.entries.len() >= ENTRIES_MAX {
             self.last_forced_gc_time = now;
-            let mut evictable: Vec<(Timestamp, usize)> = self
+            let mut evictable_entries: Vec<(Timestamp, usize)> = self
                 .entries
                 .iter()
                 .filter(|(_, entry)| now.since(entry.created_at) > EVICTION_AGE_MIN)
                 .map(|(id, entry)| (entry.used_at, *id))
                 .collect();
-            evictable.sort_unstable();
+            evictable_entries.sort_unstable();
             let excess_entry_count = self.entries.len() + 1 - GC_SOFT_LIMIT_ENTRIES;
-            evictable.iter().take(excess_entry_count).for_each(|(_, id)| {
+            evictable_entries.iter().take(excess_entry_count).for_each(|(_, id)| {
                 self.entries.remove(id);
             });
         }

@@ -19,7 +19,7 @@ use super::rivals::swim::SwimHost;
 
 /// Up to this size every host is simulated in full. Above it, a hundred are, and the rest are traffic generators.
 pub const FULL_SIMULATION_HOSTS_MAX: usize = 1_000;
-const DETAILED_HOSTS_IN_LARGE_RUN: usize = 100;
+const HYBRID_FULLY_SIMULATED_HOSTS: usize = 100;
 
 /// The CPU cost of sending or receiving a datagram, including the kernel: 100 real daemons at T = 5 s each used 0.18 %
 /// of a core for 15.6 a second (`cargo bench --bench lab`).
@@ -179,10 +179,10 @@ pub(super) trait SimulatedLab {
     fn stall_host(&mut self, host: usize);
     fn resume_host(&mut self, host: usize);
     /// The pairs in which a live host lists one of these as available.
-    fn count_rows_still_available(&self, absent_hosts: &[usize]) -> u64;
+    fn count_stale_listings(&self, absent_hosts: &[usize]) -> u64;
     fn network(&mut self) -> &mut Network;
     /// The count so far, or `None` if it is not tracked.
-    fn false_suspicions(&self) -> Option<u64>;
+    fn false_suspicion_count(&self) -> Option<u64>;
     fn fingerprint(&self) -> u64;
 }
 
@@ -220,8 +220,8 @@ impl Scenario {
                 let prefix_bits = prefix_bits_for_host_count(hosts);
                 let mut hybrid = HybridFleet::new(
                     self.seed,
-                    DETAILED_HOSTS_IN_LARGE_RUN,
-                    hosts - DETAILED_HOSTS_IN_LARGE_RUN,
+                    HYBRID_FULLY_SIMULATED_HOSTS,
+                    hosts - HYBRID_FULLY_SIMULATED_HOSTS,
                     interval,
                     prefix_bits,
                 );
@@ -237,7 +237,7 @@ impl Scenario {
                 )
             })),
             SystemModel::Released => Box::new(BaselineSimulator::new(self, |index| {
-                PaperModelHost::new(index, hosts, interval, PaperModelPeerSelection::SameForAll)
+                PaperModelHost::new(index, hosts, interval, PaperModelPeerSelection::SameTargetsForAllHosts)
             })),
             SystemModel::Swim => Box::new(BaselineSimulator::new(self, |index| SwimHost::new(index, hosts, interval))),
             SystemModel::Scuttlebutt => {
@@ -249,15 +249,16 @@ impl Scenario {
     /// Runs the scenario, reporting progress from 0 to 1 to `progress`.
     #[must_use]
     pub fn run(&self, mut progress: impl FnMut(f64)) -> SimulationResults {
-        let fully_simulated_count = if self.is_fully_simulated() { self.hosts } else { DETAILED_HOSTS_IN_LARGE_RUN };
+        let fully_simulated_count = if self.is_fully_simulated() { self.hosts } else { HYBRID_FULLY_SIMULATED_HOSTS };
         let warm_up = (self.interval * 3).max(Duration::from_secs(30));
         let final_phase_duration =
             if self.is_fully_simulated() { self.recovery_time() + DETECTION_TIME_ESTIMATE } else { Duration::ZERO };
-        let (planned, mut simulated) = (warm_up + self.duration + final_phase_duration, Duration::ZERO);
+        let (planned_duration, mut simulated_duration) =
+            (warm_up + self.duration + final_phase_duration, Duration::ZERO);
         progress(0.0);
         let mut on_advance = |duration: Duration| {
-            simulated += duration;
-            progress(simulated.div_duration_f64(planned).min(0.99));
+            simulated_duration += duration;
+            progress(simulated_duration.div_duration_f64(planned_duration).min(0.99));
         };
         let mut simulation = SimulatedRun {
             lab: self.build_lab(),
@@ -269,7 +270,7 @@ impl Scenario {
         simulation.advance(warm_up);
         simulation.cut_links();
         let slow_hosts = simulation.choose_random_hosts(self.slow_host_fraction);
-        let (before, suspicion_counts) = (simulation.lab.traffic(), simulation.lab.false_suspicions());
+        let (before, suspicion_counts) = (simulation.lab.traffic(), simulation.lab.false_suspicion_count());
         let step = if slow_hosts.is_empty() && self.partition.is_none() {
             (self.duration / STEPS_PER_RUN).clamp(STEP_DURATION_MIN, self.interval.max(STEP_DURATION_MIN))
         } else {
@@ -296,7 +297,7 @@ impl Scenario {
         let age = |age: f64| (!ages.is_empty()).then_some(age * self.interval.as_secs_f64());
         let to_rate_per_host = |number: u64| number as f64 / fully_simulated_count as f64 / seconds;
         let suspicion_counts =
-            simulation.lab.false_suspicions().zip(suspicion_counts).filter(|_| self.crashes_per_hour == 0.0);
+            simulation.lab.false_suspicion_count().zip(suspicion_counts).filter(|_| self.crashes_per_hour == 0.0);
         let (crashed, crash_seconds, detection_curve) =
             if self.is_fully_simulated() { simulation.measure_crash_detection() } else { (0, None, Vec::new()) };
         let leave_seconds = if self.is_fully_simulated() { simulation.measure_departure_detection() } else { None };
@@ -382,9 +383,9 @@ impl SimulatedRun<'_> {
             self.pending_restarts.iter().partition(|(deadline, _)| *deadline <= elapsed);
         self.pending_restarts = still_down;
         due_restarts.into_iter().for_each(|(_, host)| self.lab.start(host));
-        let crashes = crashes_per_hour * step.as_secs_f64() / 3_600.0;
+        let expected_crashes = crashes_per_hour * step.as_secs_f64() / 3_600.0;
         let random_fraction = self.rng.below(1_000_000) as f64 / 1e6;
-        for _ in 0..(crashes + random_fraction) as usize {
+        for _ in 0..(expected_crashes + random_fraction) as usize {
             let host = self.rng.below(hosts);
             if self.pending_restarts.iter().all(|(_, down_host)| *down_host != host) {
                 self.lab.crash(host);
@@ -405,14 +406,14 @@ impl SimulatedRun<'_> {
     fn measure_detection_time(&mut self, absent_hosts: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
         let pairs = (absent_hosts.len() * (self.scenario.hosts - absent_hosts.len())).max(1) as f64;
         let (mut elapsed, mut detection_curve) = (Duration::ZERO, Vec::new());
-        if self.lab.count_rows_still_available(absent_hosts) == 0 {
+        if self.lab.count_stale_listings(absent_hosts) == 0 {
             // No host ever knew them.
             return (None, detection_curve);
         }
         while elapsed < DETECTION_TIMEOUT + self.scenario.interval * 6 {
             self.advance(POLL_INTERVAL);
             elapsed += POLL_INTERVAL;
-            let remaining = self.lab.count_rows_still_available(absent_hosts);
+            let remaining = self.lab.count_stale_listings(absent_hosts);
             detection_curve.push((elapsed.as_secs_f64(), remaining as f64 / pairs));
             if remaining == 0 {
                 return (Some(elapsed.as_secs_f64()), detection_curve);
@@ -422,9 +423,9 @@ impl SimulatedRun<'_> {
     }
 
     fn measure_crash_detection(&mut self) -> (usize, Option<f64>, Vec<(f64, f64)>) {
-        let to_restart: Vec<usize> =
+        let hosts_to_restart: Vec<usize> =
             std::mem::take(&mut self.pending_restarts).into_iter().map(|(_, host)| host).collect();
-        to_restart.into_iter().for_each(|host| self.lab.start(host));
+        hosts_to_restart.into_iter().for_each(|host| self.lab.start(host));
         self.lab.network().partition_by_host.fill(0);
         (0..self.scenario.hosts).for_each(|host| self.lab.resume_host(host));
         self.advance(self.scenario.recovery_time());
@@ -482,7 +483,7 @@ impl SimulatedLab for Fleet {
         Fleet::resume(self, host);
     }
 
-    fn count_rows_still_available(&self, absent_hosts: &[usize]) -> u64 {
+    fn count_stale_listings(&self, absent_hosts: &[usize]) -> u64 {
         absent_hosts.iter().map(|host| self.count_observers_seeing_available(self.initial_host_id(*host)) as u64).sum()
     }
 
@@ -490,7 +491,7 @@ impl SimulatedLab for Fleet {
         &mut self.world.network
     }
 
-    fn false_suspicions(&self) -> Option<u64> {
+    fn false_suspicion_count(&self) -> Option<u64> {
         Some(self.suspicions_since(Duration::ZERO).count() as u64)
     }
 
@@ -525,7 +526,7 @@ impl SimulatedLab for HybridFleet {
 
     fn resume_host(&mut self, _: usize) {}
 
-    fn count_rows_still_available(&self, _: &[usize]) -> u64 {
+    fn count_stale_listings(&self, _: &[usize]) -> u64 {
         0
     }
 
@@ -533,7 +534,7 @@ impl SimulatedLab for HybridFleet {
         self.network_mut()
     }
 
-    fn false_suspicions(&self) -> Option<u64> {
+    fn false_suspicion_count(&self) -> Option<u64> {
         None
     }
 

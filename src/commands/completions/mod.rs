@@ -8,7 +8,7 @@ use args::{CompletionsArgs, Shell};
 
 /// Prints the completions for all three program names.
 pub fn run(args: CompletionsArgs, console: &Console) -> Result<Exit, Failure> {
-    let files = match args.shell {
+    let scripts = match args.shell {
         Shell::Bash => [
             include_str!("../../../completions/peermon.bash"),
             include_str!("../../../completions/smarterSSH.bash"),
@@ -25,6 +25,6 @@ pub fn run(args: CompletionsArgs, console: &Console) -> Result<Exit, Failure> {
             include_str!("../../../completions/autoMPIgen.fish"),
         ],
     };
-    console.print(&files.concat())?;
+    console.print(&scripts.concat())?;
     Ok(Exit::Success)
 }

@@ -2,7 +2,7 @@
 
 use crate::client::Port;
 use crate::commands::help;
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::config::values::{Interval, LogLevel, MaxDatagramSize, NetworkName};
 use crate::model::{HostName, Label};
 use clap::{ArgAction, Args};
@@ -54,7 +54,7 @@ pub struct DaemonArgs {
     pub user: bool,
     /// Also serve these users and @groups; requires --user
     #[arg(long, value_name = "USERS", value_delimiter = ',', requires = "user", hide_short_help = true)]
-    pub share: Vec<Colleagues>,
+    pub share: Vec<UserOrGroup>,
     /// Advertise this address to peers
     #[arg(long, value_name = "IP", conflicts_with = "interface")]
     pub advertise: Option<IpAddr>,

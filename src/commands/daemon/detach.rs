@@ -50,7 +50,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
         )
     };
     let args = env::args_os().skip(1).filter(|argument| argument != "--detach");
-    let mut daemon = background::exclude_from_jobs(&mut Command::new(env::current_exe().map_err(to_failure)?))
+    let mut daemon = background::set_background_process_env(&mut Command::new(env::current_exe().map_err(to_failure)?))
         .args(args)
         .env(DETACHED_ENV_VAR, "1")
         .stdin(Stdio::null())

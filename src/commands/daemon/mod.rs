@@ -41,7 +41,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
     if args.detach {
         return detach::run(&source, settings.client_port);
     }
-    let start = StartOptions {
+    let start_options = StartOptions {
         source,
         settings,
         proc_root: args.proc_root.clone(),
@@ -52,7 +52,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
     if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {
         exit_on_stdin_close();
     }
-    daemon::run(start).map(|()| Exit::Success).map_err(start_failure)
+    daemon::run(start_options).map(|()| Exit::Success).map_err(start_failure)
 }
 
 /// The record of failed starts, if `command` runs a daemon under a service manager.
@@ -117,7 +117,7 @@ pub(super) fn settings_failure(error: DaemonSettingsError) -> Failure {
 
 fn start_failure(error: StartError) -> Failure {
     let (exit, hint) = match &error {
-        StartError::NoUser => {
+        StartError::DaemonUserMissing => {
             let adduser_command = format!("adduser --system --group {}", privileges::USER);
             (Exit::Usage, format!("{adduser_command}; or peermon daemon -u for a private network"))
         }
@@ -134,7 +134,7 @@ fn start_failure(error: StartError) -> Failure {
                 .to_owned(),
         ),
         StartError::ClientSocket(socket_error) => socket_setup_exit_and_hint(socket_error),
-        StartError::UnnamedOwner(_) => {
+        StartError::OwnerHasNoUserName(_) => {
             (Exit::Failed, "check the account with 'id'; a musl build cannot look up users in LDAP or NIS".to_owned())
         }
         StartError::SharedSocket { path, .. } => (

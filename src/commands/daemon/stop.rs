@@ -19,11 +19,11 @@ pub(super) fn run(environment: &Environment, client_port: Port, console: &Consol
     let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, .. } =
         RuntimeDirs::for_user(environment, privileges::current_uid());
     let own_dirs = session.iter().chain(&detached).filter(|dir| privileges::is_owned_by_current_user(dir));
-    let is_absent = |error: &io::Error| {
+    let is_no_listener_error = |error: &io::Error| {
         matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused | io::ErrorKind::InvalidInput)
     };
     let mut results = own_dirs.map(|dir| listener_pid(&socket_path(dir, client_port)));
-    let Some(result) = results.find(|result| !result.as_ref().is_err_and(is_absent)) else {
+    let Some(result) = results.find(|result| !result.as_ref().is_err_and(is_no_listener_error)) else {
         let note = match deployment::client_port(environment) {
             Some(_) => "; to stop the network from 'peermon net up', run 'peermon net down'",
             None => "",

@@ -27,7 +27,7 @@ use crate::os::entropy;
 use crate::os::fs::atomic_file;
 
 /// A short gossip interval, so that changes appear quickly.
-const INTERVAL_SECONDS: &str = "1";
+const GOSSIP_INTERVAL_SECONDS: &str = "1";
 
 /// How long daemons get to exit before they are killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,10 +54,10 @@ pub enum FleetError {
     },
     /// No free pair of ports was found.
     #[error("no two consecutive UDP ports are free on 127.0.0.1 to 127.0.0.{0}")]
-    NoPorts(usize),
+    NoFreePorts(usize),
     /// The kernel refused to start a process.
     #[error("cannot start a daemon: {0}")]
-    Start(io::Error),
+    Spawn(io::Error),
     /// A daemon exited unexpectedly.
     #[error("the daemon of {name} failed to start: {message}")]
     DaemonExited {
@@ -97,7 +97,7 @@ impl DemoFleet {
         let dir = DemoDir::create()?;
         let port = find_free_port(count)?;
         let mut fleet = Self { members: Vec::with_capacity(count), rng: SeededRng::new(entropy::random_u64()), dir };
-        fleet.write_settings(count).map_err(|error| fleet.dir.to_error(error))?;
+        fleet.write_settings(count).map_err(|error| fleet.dir.to_create_dir_error(error))?;
         for index in 0..count {
             let member = fleet.start_daemon(index, port, count)?;
             fleet.members.push(member);
@@ -118,7 +118,7 @@ impl DemoFleet {
             None,
         )?;
         fs::write(settings_dir.join("peermon.toml"), "[host]\nshare_users = true\n")?;
-        let seeds: String = (0..count.min(MAX_SEEDS)).map(|index| format!("{}\n", address(index))).collect();
+        let seeds: String = (0..count.min(MAX_SEEDS)).map(|index| format!("{}\n", loopback_address(index))).collect();
         fs::write(settings_dir.join("machines.txt"), seeds)
     }
 
@@ -128,17 +128,17 @@ impl DemoFleet {
         let name = if is_collector { "login".to_owned() } else { format!("node{}", index.max(1)) };
         let machine = DemoMachine::generate(index, &mut self.rng);
         let proc_root = self.dir.path.join(&name);
-        let to_error = |error| self.dir.to_error(error);
-        create_private_dir(&proc_root).map_err(to_error)?;
-        write_files(&proc_root, machine.static_proc_files()).map_err(to_error)?;
-        write_files(&proc_root, machine.changing_proc_files()).map_err(to_error)?;
+        let to_create_dir_error = |error| self.dir.to_create_dir_error(error);
+        create_private_dir(&proc_root).map_err(to_create_dir_error)?;
+        write_files(&proc_root, machine.static_proc_files()).map_err(to_create_dir_error)?;
+        write_files(&proc_root, machine.dynamic_proc_files()).map_err(to_create_dir_error)?;
         let log = self.dir.path.join("log").join(&name);
         // The client port only names the socket, because demo daemons do not listen on TCP.
         let client_port: Port = (index + 1).to_string().parse().expect("a demo is small");
-        let daemon = Command::new(env::current_exe().map_err(FleetError::Start)?)
-            .args(["daemon", "--user", "--no-tcp", "--interval", INTERVAL_SECONDS])
+        let daemon = Command::new(env::current_exe().map_err(FleetError::Spawn)?)
+            .args(["daemon", "--user", "--no-tcp", "--interval", GOSSIP_INTERVAL_SECONDS])
             .args(["--port", &port.to_string(), "--client-port", &client_port.to_string()])
-            .args(["--advertise", &address(index).to_string(), "--name", &name])
+            .args(["--advertise", &loopback_address(index).to_string(), "--name", &name])
             .args(["--label", &format!("room={}", machine.room()), "--log", "warn"])
             .args(machine.seat_label().into_iter().flat_map(|seat| ["--label".to_owned(), format!("seat={seat}")]))
             .args(is_collector.then_some("--collector"))
@@ -153,11 +153,11 @@ impl DemoFleet {
             .env(crate::daemon::DEMO_USERS_VAR, jobs::USERS.join(","))
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(File::create(&log).map_err(to_error)?)
+            .stderr(File::create(&log).map_err(to_create_dir_error)?)
             // Only the demo receives Ctrl-C. It then stops its daemons.
             .process_group(0)
             .spawn()
-            .map_err(FleetError::Start)?;
+            .map_err(FleetError::Spawn)?;
         let socket = socket_path(&self.dir.path.join("peermon"), client_port);
         Ok(DemoDaemon { name, socket, machine, proc_root, log, daemon, is_alive: true })
     }
@@ -189,19 +189,19 @@ impl DemoFleet {
                 continue;
             }
             member.machine.advance(elapsed, &mut self.rng);
-            write_files(&member.proc_root, member.machine.changing_proc_files())
-                .map_err(|error| self.dir.to_error(error))?;
+            write_files(&member.proc_root, member.machine.dynamic_proc_files())
+                .map_err(|error| self.dir.to_create_dir_error(error))?;
         }
         Ok(())
     }
 
     /// Keeps the simulated jobs running and waiting.
-    pub fn renew_jobs(&self) {
+    pub fn renew_job_reservations(&self) {
         // The user may have killed a daemon, and one that is still starting gets the next renewal.
         let mut host_ids = Vec::new();
         for (index, member) in self.members.iter().enumerate() {
-            let hold = |mut client: Client| jobs::hold_running_jobs(&mut client, index, self.members.len());
-            host_ids.push(member.connect().and_then(hold).ok());
+            let hold_jobs = |mut client: Client| jobs::hold_running_jobs(&mut client, index, self.members.len());
+            host_ids.push(member.connect().and_then(hold_jobs).ok());
         }
         if let Some(member) = self.first_running_daemon() {
             let _ = member.connect().and_then(|mut client| jobs::queue_waiting_jobs(&mut client, &host_ids));
@@ -266,8 +266,8 @@ impl DemoDir {
         let path = env::temp_dir().join(format!("{DIRECTORY_PREFIX}{:08x}", entropy::random_u64() >> 32));
         // XDG variables must be absolute paths.
         let path = std::path::absolute(&path).unwrap_or(path);
-        let to_error = |error| FleetError::CreateDir { dir: path.clone(), error };
-        create_private_dir(&path).map_err(to_error)?;
+        let to_create_dir_error = |error| FleetError::CreateDir { dir: path.clone(), error };
+        create_private_dir(&path).map_err(to_create_dir_error)?;
         // Retry once, because exiting daemons may still be writing.
         let cleanup_process = Command::new("/bin/sh")
             .args(["-c", r#"cat >/dev/null; rm -rf -- "$0" || { sleep 2; rm -rf -- "$0"; }"#])
@@ -281,7 +281,7 @@ impl DemoDir {
             Ok(cleanup_process) => Ok(Self { path, cleanup_process }),
             Err(error) => {
                 let _ = fs::remove_dir(&path);
-                Err(FleetError::Start(error))
+                Err(FleetError::Spawn(error))
             }
         }
     }
@@ -290,7 +290,7 @@ impl DemoDir {
         self.path.join("config")
     }
 
-    fn to_error(&self, error: io::Error) -> FleetError {
+    fn to_create_dir_error(&self, error: io::Error) -> FleetError {
         FleetError::CreateDir { dir: self.path.clone(), error }
     }
 }
@@ -319,15 +319,15 @@ fn write_files(dir: &Path, files: Vec<(String, String)>) -> io::Result<()> {
     Ok(())
 }
 
-fn address(index: usize) -> Ipv4Addr {
+fn loopback_address(index: usize) -> Ipv4Addr {
     let last_octet = u8::try_from(index + 1).expect("a demo is small");
     Ipv4Addr::new(127, 0, 0, last_octet)
 }
 
 /// Finds two consecutive ports that are free at the addresses of `count` daemons.
 fn find_free_port(count: usize) -> Result<Port, FleetError> {
-    let is_free = |port: u16| (0..count).all(|index| UdpSocket::bind((address(index), port)).is_ok());
-    let bind_ephemeral_port = || UdpSocket::bind((address(0), 0)).and_then(|socket| socket.local_addr());
+    let is_free = |port: u16| (0..count).all(|index| UdpSocket::bind((loopback_address(index), port)).is_ok());
+    let bind_ephemeral_port = || UdpSocket::bind((loopback_address(0), 0)).and_then(|socket| socket.local_addr());
     for _ in 0..MAX_PORT_ATTEMPTS {
         // Let the kernel choose, so that concurrent demos rarely collide.
         let Ok(local_address) = bind_ephemeral_port() else { continue };
@@ -336,5 +336,5 @@ fn find_free_port(count: usize) -> Result<Port, FleetError> {
             return Ok(port);
         }
     }
-    Err(FleetError::NoPorts(count))
+    Err(FleetError::NoFreePorts(count))
 }

@@ -30,11 +30,11 @@ enum Activity {
 
 #[derive(Clone, Debug)]
 struct DemoJob {
-    user: u64,
+    user_index: u64,
     label: String,
     activity: Activity,
     /// The number of each of its hosts, and the GPUs there.
-    places: Vec<(usize, Range<u32>)>,
+    gpus_by_host: Vec<(usize, Range<u32>)>,
     cpus: u16,
     memory_gib: u32,
     /// How old it is when the demo starts.
@@ -45,11 +45,11 @@ struct DemoJob {
 /// A demo has those jobs whose hosts all exist.
 fn all_jobs() -> Vec<DemoJob> {
     use Activity::{Computing, Idle, Waiting};
-    let job = |user, label: &str, activity, places: &[(usize, Range<u32>)], age_seconds| DemoJob {
-        user,
+    let job = |user_index, label: &str, activity, gpus_by_host: &[(usize, Range<u32>)], age_seconds| DemoJob {
+        user_index,
         label: label.to_owned(),
         activity,
-        places: places.to_vec(),
+        gpus_by_host: gpus_by_host.to_vec(),
         cpus: 0,
         memory_gib: 0,
         age_seconds,
@@ -75,29 +75,30 @@ fn all_jobs() -> Vec<DemoJob> {
 
 /// Whether the jobs keep this GPU of host number `host` busy or idle. `None` if no job concerns it.
 pub(super) fn is_gpu_busy(host: usize, gpu: u32) -> Option<bool> {
-    let concerns_gpu = |job: &DemoJob| job.places.iter().any(|(number, gpus)| *number == host && gpus.contains(&gpu));
-    all_jobs().into_iter().filter(concerns_gpu).map(|job| job.activity == Activity::Computing).max()
+    let includes_gpu =
+        |job: &DemoJob| job.gpus_by_host.iter().any(|(number, gpus)| *number == host && gpus.contains(&gpu));
+    all_jobs().into_iter().filter(includes_gpu).map(|job| job.activity == Activity::Computing).max()
 }
 
 /// Renews the jobs of host number `host` at its daemon, and returns the host's id.
 pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: usize) -> Result<NodeId, ClientError> {
     let host_id = client.hosts()?.own;
     for (job, number) in all_jobs().into_iter().zip(1..) {
-        let Some((_, gpus)) = job.places.iter().find(|(place, _)| *place == host) else { continue };
-        if job.activity == Activity::Waiting || job.places.iter().any(|(place, _)| *place >= host_count) {
+        let Some((_, gpus)) = job.gpus_by_host.iter().find(|(place, _)| *place == host) else { continue };
+        if job.activity == Activity::Waiting || job.gpus_by_host.iter().any(|(place, _)| *place >= host_count) {
             continue;
         }
         let JobRequest { id, label, resources, hosts, time_limit_seconds, age_seconds, .. } = job.request(number);
-        let hold = HoldReservationRequest {
+        let hold_request = HoldReservationRequest {
             host: host_id,
-            request: request_number(number),
-            acceptable_gpus: slot_mask(gpus),
+            request: encode_request_id(number),
+            acceptable_gpus: gpu_mask(gpus),
             count: resources.gpus,
-            running_on: if gpus.is_empty() { Claim::JOB_SLOT } else { slot_mask(gpus) },
+            active_gpu_mask: if gpus.is_empty() { Claim::JOB_SLOT } else { gpu_mask(gpus) },
             age_seconds,
         };
         client.hold_job(
-            hold,
+            hold_request,
             HeldJob { id, label, resources, hosts, time_limit_seconds, leader_pid: std::process::id() },
         )?;
     }
@@ -107,18 +108,18 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
 /// Renews the waiting jobs and their claims. `host_ids` has the id of each host that is up, by its number.
 pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), ClientError> {
     for (job, number) in all_jobs().into_iter().zip(1..).filter(|(job, _)| job.activity == Activity::Waiting) {
-        let ((host, gpus), request) = (&job.places[0], job.request(number));
+        let ((host, gpus), request) = (&job.gpus_by_host[0], job.request(number));
         let Some(host_id) = host_ids.get(*host) else { continue };
         let status = WaitStatus {
             submitted_unix_micros: clock::wall_seconds().saturating_sub(job.age_seconds.into()) * 1_000_000,
             reason: Some(if host_id.is_some() { WaitReason::Gpus } else { WaitReason::Unreachable }),
-            is_stuck: false,
+            is_avoiding_hosts: false,
         };
         if client.report_waiting(request.clone(), status)?.has_turn
             && let Some(host_id) = host_id
         {
             let count = request.resources.gpus;
-            let claim = Claim { request: request_number(number), fitting: slot_mask(gpus), count, waits: true };
+            let claim = Claim { request: encode_request_id(number), fitting: gpu_mask(gpus), count, waits: true };
             client.claim_for_job(*host_id, claim, request, ClaimIntent { set_aside: count > 1, is_probe: false })?;
         }
     }
@@ -127,15 +128,15 @@ pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>
 
 impl DemoJob {
     fn request(&self, number: u32) -> JobRequest {
-        let (host, gpus) = &self.places[0];
+        let (host, gpus) = &self.gpus_by_host[0];
         let user_count = USERS.len() as u64;
-        let random = JobId::from_random(SeededRng::new(number.into()).next_u64()).as_u64();
+        let random_id = JobId::from_random(SeededRng::new(number.into()).next_u64()).as_u64();
         JobRequest {
-            id: JobId::from_random(random - random % user_count + self.user),
+            id: JobId::from_random(random_id - random_id % user_count + self.user_index),
             label: self.label.clone(),
             resources: Resources { gpus: gpus.len() as u8, cpus: self.cpus, memory_mib: self.memory_gib << 10 },
             min_free_memory_mib: 0,
-            hosts: self.places.len() as u16,
+            hosts: self.gpus_by_host.len() as u16,
             time_limit_seconds: self.time_limit_seconds,
             age_seconds: self.age_seconds,
             shape: *host as u64,
@@ -143,10 +144,10 @@ impl DemoJob {
     }
 }
 
-fn request_number(waiter: u32) -> u64 {
+fn encode_request_id(waiter: u32) -> u64 {
     RequestId { expects_holder: true, waiter, attempt: 0 }.encode()
 }
 
-fn slot_mask(gpus: &Range<u32>) -> u32 {
+fn gpu_mask(gpus: &Range<u32>) -> u32 {
     (1 << gpus.end) - (1 << gpus.start)
 }

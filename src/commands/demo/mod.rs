@@ -59,9 +59,9 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
         }
         fleet.check_all_running().map_err(to_failure)?;
     }
-    let mut view = DemoView { screen: WatchScreen::new(console), refreshes: 0 };
+    let mut view = DemoView { screen: WatchScreen::new(console), refresh_count: 0 };
     loop {
-        fleet.renew_jobs();
+        fleet.renew_job_reservations();
         view.refresh(&fleet, console)?;
         if shutdown.arrives_within(REFRESH_INTERVAL) {
             if console.is_terminal() {
@@ -89,8 +89,8 @@ fn has_converged(fleet: &DemoFleet) -> bool {
 fn to_failure(error: FleetError) -> Failure {
     let hint = match &error {
         FleetError::CreateDir { .. } => "set TMPDIR to a writable directory",
-        FleetError::NoPorts(_) => "try fewer daemons: peermon demo 3",
-        FleetError::Start(_) => "check 'ulimit -a', or try fewer daemons: peermon demo 3",
+        FleetError::NoFreePorts(_) => "try fewer daemons: peermon demo 3",
+        FleetError::Spawn(_) => "check 'ulimit -a', or try fewer daemons: peermon demo 3",
         FleetError::DaemonExited { .. } => "try a shorter TMPDIR, or fewer daemons: peermon demo 3",
     };
     Failure::new(Exit::Failed, error, hint)
@@ -131,7 +131,7 @@ impl ShutdownSignal {
 /// The demo's output.
 struct DemoView {
     screen: WatchScreen,
-    refreshes: u32,
+    refresh_count: u32,
 }
 
 impl DemoView {
@@ -151,17 +151,17 @@ impl DemoView {
         if console.is_terminal() {
             let text = format!("{}\n{}", title(fleet), render_table(&hosts, console.colour_style()));
             self.screen.draw(&text, &suggested_commands(fleet, &ranking), console)?;
-        } else if self.refreshes == 0 {
+        } else if self.refresh_count == 0 {
             let notes = suggested_commands(fleet, &ranking).join("\n");
             console.print(&format!("{}\n\n{}{notes}\n", title(fleet), render_table(&hosts, ColourStyle::Plain)))?;
-        } else if self.refreshes.is_multiple_of(REFRESHES_PER_STATUS_LINE) {
+        } else if self.refresh_count.is_multiple_of(REFRESHES_PER_STATUS_LINE) {
             let (known_count, eligible_count) = (hosts.len(), ranking.eligible.len());
             console.print(&format!(
                 "{known_count} hosts known, {eligible_count} eligible; best: {}\n",
                 best_host_names(&ranking)
             ))?;
         }
-        self.refreshes += 1;
+        self.refresh_count += 1;
         Ok(())
     }
 }
@@ -189,13 +189,13 @@ fn best_host_names(ranking: &Ranking<'_>) -> String {
 
 /// Suggested commands for a second terminal.
 fn suggested_commands(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
-    let peermon = executable_name();
+    let program_name = executable_name();
     let mut lines =
         vec![String::new(), format!("Best hosts: {}. Try these in a second terminal:", best_host_names(ranking))];
     if let Some(queried) = fleet.first_running_daemon() {
         lines.push(format!("    export PEERMON_SOCKET={}", crate::os::shell::quote_path(&queried.socket)));
     }
-    lines.extend(["top", "gpus", "jobs --all", "serve"].map(|command| format!("    {peermon} {command}")));
+    lines.extend(["top", "gpus", "jobs --all", "serve"].map(|command| format!("    {program_name} {command}")));
     let mut last_line = "Ctrl-C stops the demo.".to_owned();
     if let Some(victim) = fleet.second_running_daemon() {
         lines.push(format!("    kill -9 {}", victim.pid()));

@@ -85,8 +85,8 @@ impl DemoMachine {
     /// The value of its `seat` label, if it is a workstation.
     pub fn seat_label(&self) -> Option<String> {
         let is_in_room = |index: &usize| HARDWARE_MODELS[index % HARDWARE_MODELS.len()].room == self.room();
-        let number = (0..=self.index).filter(is_in_room).count();
-        self.model.is_workstation.then(|| format!("{}-{number:02}", self.room()))
+        let seat_number = (0..=self.index).filter(is_in_room).count();
+        self.model.is_workstation.then(|| format!("{}-{seat_number:02}", self.room()))
     }
 
     /// Advances the simulation.
@@ -133,11 +133,11 @@ impl DemoMachine {
         }
         for gpu in 0..self.model.gpus {
             let file = |name: &str, text: &str| (gpu_file(gpu, name), format!("{text}\n"));
-            let total = GPU_MEMORY_BYTES.to_string();
+            let total_bytes_text = GPU_MEMORY_BYTES.to_string();
             files.extend([
                 file("vendor", "0x1002"),
                 file("product_name", "Instinct MI210"),
-                file("mem_info_vram_total", &total),
+                file("mem_info_vram_total", &total_bytes_text),
                 file(&format!("drm/renderD{gpu}/dev"), ""),
                 (format!("{AMD_GPU_DRIVER_DIR}/topology/nodes/{gpu}/gpu_id"), format!("{}\n", gpu + 1)),
                 (format!("{AMD_GPU_DRIVER_DIR}/topology/nodes/{gpu}/properties"), format!("drm_render_minor {gpu}\n")),
@@ -147,7 +147,7 @@ impl DemoMachine {
     }
 
     /// The changing files, by path relative to the machine's `/proc`.
-    pub fn changing_proc_files(&self) -> Vec<(String, String)> {
+    pub fn dynamic_proc_files(&self) -> Vec<(String, String)> {
         let Self {
             model: HardwareModel { cores, memory_gib, gpus, is_workstation, .. },
             runnable_processes,
@@ -167,11 +167,11 @@ impl DemoMachine {
         // Of the GPUs that the simulated jobs leave alone, the busy fraction is about that of the cores.
         let busy_gpus = (gpus * runnable_processes).div_ceil(cores);
         for gpu in 0..gpus {
-            let is_used_by_job = jobs::is_gpu_busy(self.index, gpu);
-            let is_busy = is_used_by_job.unwrap_or(gpu < busy_gpus);
+            let is_busy_with_job = jobs::is_gpu_busy(self.index, gpu);
+            let is_busy = is_busy_with_job.unwrap_or(gpu < busy_gpus);
             let (percent, bytes, celsius) = if is_busy { (93, GPU_MEMORY_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
             // The process belongs to the real user, who must not appear on the GPUs of simulated ones.
-            let process_bytes = if is_used_by_job.is_some() { 0 } else { bytes };
+            let process_bytes = if is_busy_with_job.is_some() { 0 } else { bytes };
             files.push((gpu_file(gpu, "hwmon/hwmon0/temp1_input"), format!("{}\n", (celsius + gpu % 3) * 1_000)));
             files.push((
                 format!("{AMD_GPU_DRIVER_DIR}/proc/{GPU_PROCESS_PID}/vram_{}", gpu + 1),
@@ -203,7 +203,7 @@ mod tests {
     use crate::sensors::{SystemdSlice, sample};
 
     fn sample_facts(root: &tempfile::TempDir, machine: &DemoMachine) -> HostFacts {
-        write_files(root, machine.changing_proc_files());
+        write_files(root, machine.dynamic_proc_files());
         sample(root.path(), SystemdSlice::User)
     }
 

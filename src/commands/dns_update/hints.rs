@@ -22,11 +22,11 @@ pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
 /// Maps a DNS error to an exit code and a hint.
 pub(super) fn dns_failure(error: &DnsError) -> Failure {
     let (exit, hint) = match error {
-        DnsError::NoSuchServer { .. } => (Exit::Network, "check the name, or pass an IP address to --server"),
+        DnsError::UnresolvedServerName { .. } => (Exit::Network, "check the name, or pass an IP address to --server"),
         DnsError::NoAnswer { .. } => {
             (Exit::Network, "check that the zone's primary server is running, or specify it with --server")
         }
-        DnsError::Forged { .. } => {
+        DnsError::UnverifiableReply { .. } => {
             (Exit::Network, "check that --server is the primary itself, not a proxy, and that it has the key")
         }
         DnsError::Unsigned { code, .. } => match code.as_str() {

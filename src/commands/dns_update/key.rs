@@ -40,7 +40,7 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
             TsigKeyError::MultipleKeys(_) => "copy the key that you need into a separate file with mode 0600",
             TsigKeyError::MissingName => "use the matching .key file from dnssec-keygen, with mode 0600",
             TsigKeyError::UnknownFormat
-            | TsigKeyError::Dnssec
+            | TsigKeyError::DnssecKey
             | TsigKeyError::WeakAlgorithm(_)
             | TsigKeyError::UnknownAlgorithm(_)
             | TsigKeyError::InvalidName

@@ -68,15 +68,15 @@ struct DnsUpdateOptions {
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let settings = &query.settings;
-    let mut job = DnsUpdateOptions::from_args(&args, settings)?;
+    let mut options = DnsUpdateOptions::from_args(&args, settings)?;
     let key = key::load_tsig_key(&args, settings)?;
-    let _lock = if job.dry_run {
+    let _lock = if options.dry_run {
         None
     } else {
-        match try_lock_dns_name(&job.owner, settings) {
+        match try_lock_dns_name(&options.owner, settings) {
             Ok(Some(lock)) => Some(lock),
             Ok(None) => {
-                console.info(format_args!("another run is updating {}; nothing to do", job.owner));
+                console.info(format_args!("another run is updating {}; nothing to do", options.owner));
                 return Ok(Exit::Success);
             }
             Err(error) => {
@@ -94,66 +94,72 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
         ranking.exclude(&ExclusionReason::OtherNetwork, |host| {
             is_advertisable(host.address) && !networks.accepts(host.address)
         });
-        job.host_selection.networks = networks;
+        options.host_selection.networks = networks;
     }
-    job.host_selection.exclude_unpublishable(&mut ranking);
+    options.host_selection.exclude_unpublishable(&mut ranking);
     console.print_stderr(&query.explanation(&ranking, HostNamingMode::Addresses));
     if let Some(problem) = daemon_health(&table).unreliable_table_reason(&ranking.eligible) {
         return Err(unreliable_table_error(problem));
     }
-    query.check_enough_hosts(&ranking, &table, Some(job.host_selection.count))?;
-    let mut dns_client =
-        DnsClient::new(&job.server, key, job.timeout, entropy::random_u64()).map_err(|error| dns_failure(&error))?;
-    update_dns_records(&job, query.policy(), &ranking, &mut dns_client, console)
+    query.check_enough_hosts(&ranking, &table, Some(options.host_selection.count))?;
+    let mut dns_client = DnsClient::new(&options.server, key, options.timeout, entropy::random_u64())
+        .map_err(|error| dns_failure(&error))?;
+    update_dns_records(&options, query.policy(), &ranking, &mut dns_client, console)
 }
 
 /// Reads the current records and updates them if they differ.
 fn update_dns_records(
-    job: &DnsUpdateOptions,
+    options: &DnsUpdateOptions,
     policy: &Policy,
     ranking: &Ranking<'_>,
     dns_client: &mut DnsClient,
     console: &Console,
 ) -> Result<Exit, Failure> {
     let to_failure = |error: DnsError| dns_failure(&error);
-    let mut current = dns_client.read_addresses(&job.owner).map_err(|error| lookup_failure(&error, &job.owner))?;
-    let mut before = current.addresses.clone();
-    let mut before_last_attempt = None;
+    let mut current_records =
+        dns_client.read_addresses(&options.owner).map_err(|error| lookup_failure(&error, &options.owner))?;
+    let mut before = current_records.addresses.clone();
+    let mut previous_attempt_addresses = None;
     let mut attempts = 0;
     loop {
-        let hosts = job.host_selection.choose(policy, &ranking.eligible, &current.addresses);
+        let hosts = options.host_selection.choose(policy, &ranking.eligible, &current_records.addresses);
         let after: BTreeSet<IpAddr> =
-            hosts.iter().flat_map(|ranked| job.host_selection.addresses(ranked.host)).collect();
-        if current.has_addresses_and_ttl(&after, job.ttl) {
+            hosts.iter().flat_map(|ranked| options.host_selection.addresses(ranked.host)).collect();
+        if current_records.has_addresses_and_ttl(&after, options.ttl) {
             // On a retry, either another updater made the same change or the reply to ours was lost.
-            if let Some(before) = before_last_attempt {
-                console.info(change_summary(job, &before, &after, ranking));
+            if let Some(before) = previous_attempt_addresses {
+                console.info(change_summary(options, &before, &after, ranking));
             }
             return Ok(Exit::Success);
         }
         if attempts == MAX_ATTEMPTS {
-            let message = format!("the update of {} conflicted with another change {MAX_ATTEMPTS} times", job.owner);
+            let message =
+                format!("the update of {} conflicted with another change {MAX_ATTEMPTS} times", options.owner);
             let hint = "check that --server is the primary and whether another host updates the same name";
             return Err(Failure::new(Exit::Failed, message, hint));
         }
-        let change =
-            AddressChange { owner: job.owner.clone(), old_addresses: before, new_addresses: after, ttl: job.ttl };
-        if job.dry_run {
+        let change = AddressChange {
+            owner: options.owner.clone(),
+            old_addresses: before,
+            new_addresses: after,
+            ttl: options.ttl,
+        };
+        if options.dry_run {
             console.print(&nsupdate_script(&change, dns_client.server()))?;
             return Ok(Exit::Success);
         }
         if dns_client.apply_address_change(&change).map_err(to_failure)? {
-            console.info(change_summary(job, &current.addresses, &change.new_addresses, ranking));
+            console.info(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
             return Ok(Exit::Success);
         }
-        let latest = dns_client.read_addresses(&job.owner).map_err(to_failure)?;
-        if let Some(target) = latest.alias {
+        let latest_records = dns_client.read_addresses(&options.owner).map_err(to_failure)?;
+        if let Some(target) = latest_records.alias {
             // A CNAME that came from a wildcard would not have failed the prerequisite.
-            return Err(to_failure(DnsError::Alias { name: job.owner.to_string(), target }));
+            return Err(to_failure(DnsError::Alias { name: options.owner.to_string(), target }));
         }
         // If the records are unchanged, they come from a wildcard (RFC 4592) and the name itself has none.
-        before = if latest == current { BTreeSet::new() } else { latest.addresses.clone() };
-        before_last_attempt = Some(std::mem::replace(&mut current, latest).addresses);
+        before = if latest_records == current_records { BTreeSet::new() } else { latest_records.addresses.clone() };
+        previous_attempt_addresses = Some(std::mem::replace(&mut current_records, latest_records).addresses);
         attempts += 1;
     }
 }
@@ -214,11 +220,12 @@ fn resolve_owner_name(args: &DnsUpdateArgs, settings: &LoadedSettings, zone: &Zo
     let name = args.name.as_deref().or(settings.files.dns.name.as_deref()).unwrap_or(DEFAULT_DNS_LABEL);
     OwnerName::parse(name, zone).map_err(|error| {
         let hint = match &error {
-            NameError::Apex { .. } => "use a name inside the zone, such as --name peermon",
-            NameError::Outside { .. } => "use a single label, a full name in the zone, or a different --zone",
-            NameError::Empty(_) | NameError::LabelTooLong(_) | NameError::TooLong(_) | NameError::Character(_) => {
-                "use a label such as --name peermon, or a full name in the zone"
-            }
+            NameError::ZoneApex { .. } => "use a name inside the zone, such as --name peermon",
+            NameError::OutsideZone { .. } => "use a single label, a full name in the zone, or a different --zone",
+            NameError::Empty(_)
+            | NameError::LabelTooLong(_)
+            | NameError::TooLong(_)
+            | NameError::InvalidCharacter(_) => "use a label such as --name peermon, or a full name in the zone",
         };
         Failure::new(Exit::Usage, format_args!("--name: {error}"), hint)
     })
@@ -273,12 +280,12 @@ fn unreliable_table_error(problem: UnreliableTableReason) -> Failure {
 
 /// A one-line summary of the change, truncated because hosts choose their own names.
 fn change_summary(
-    job: &DnsUpdateOptions,
+    options: &DnsUpdateOptions,
     before: &BTreeSet<IpAddr>,
     after: &BTreeSet<IpAddr>,
     ranking: &Ranking<'_>,
 ) -> String {
-    excerpt(&format!("{}: {}", job.owner, describe_changes(before, after, ranking)), MAX_MESSAGE_LENGTH)
+    excerpt(&format!("{}: {}", options.owner, describe_changes(before, after, ranking)), MAX_MESSAGE_LENGTH)
 }
 
 /// Lists the added and removed addresses with their hosts.

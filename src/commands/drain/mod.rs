@@ -19,7 +19,7 @@ use crate::cli::settings::LoadedSettings;
 use crate::cli::time;
 use crate::client::{Client, ClientError, DaemonSelector, DrainOrder, HostTable};
 use crate::config::ssh_hosts::SshHost;
-use crate::facts::{clean_reason, drain_of};
+use crate::facts::{drain_of, sanitize_drain_reason};
 use crate::model::{HostView, NodeId};
 use crate::os::process::{privileges, processes};
 use args::{DrainArgs, UndrainArgs};
@@ -34,30 +34,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Drains hosts, or lists the drained ones.
 pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
-    let local = LocalDaemon::new(&args.client, console)?;
+    let local_daemon = LocalDaemon::new(&args.client, console)?;
     if args.stdin {
         let drain_request = serde_json::from_reader(io::stdin().take(MAX_REQUEST_BYTES))
             .map_err(|error| Failure::new(Exit::Usage, format_args!("invalid drain request on stdin: {error}"), ""))?;
-        return local.send_drain_request(Some(&drain_request)).map(|()| Exit::Success);
+        return local_daemon.send_drain_request(Some(&drain_request)).map(|()| Exit::Success);
     }
     targets::reject_unquoted_time(args.until.as_deref(), &args.words)?;
     let (raw_reason, host_args) = match (&args.reason, args.words.split_last()) {
-        _ if args.list => return print_drained_hosts(&args.words, &local, console),
+        _ if args.list => return print_drained_hosts(&args.words, &local_daemon, console),
         (Some(reason), _) => (reason, &args.words[..]),
         (None, Some(split)) => split,
         (None, None) if args.until.is_some() => return Err(missing_reason_error()),
-        (None, None) => return print_drained_hosts(&[], &local, console),
+        (None, None) => return print_drained_hosts(&[], &local_daemon, console),
     };
-    let reason = clean_reason(raw_reason);
+    let reason = sanitize_drain_reason(raw_reason);
     if reason.is_empty() {
         return Err(missing_reason_error());
     }
     let hosts = targets::parse_hosts(host_args)?;
     let until = args.until.as_deref().map(time::parse_future_time).transpose()?;
     // Other hosts can be drained from a machine that runs no daemon.
-    let table = local.fetch_full_table().ok();
+    let table = local_daemon.fetch_full_table().ok();
     if args.reason.is_none() {
-        targets::reject_mistaken_reason(raw_reason, &hosts, table.as_ref())?;
+        targets::reject_implausible_reason(raw_reason, &hosts, table.as_ref())?;
     }
     if let Some(table) = &table {
         targets::check_hosts_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
@@ -66,26 +66,26 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
         console.warn(format_args!("the reason is too long or has control characters; it was shortened to '{reason}'"));
     }
     let user = std::env::var("SUDO_USER").unwrap_or_else(|_| processes::user_name(privileges::current_uid()));
-    apply_drain_change(&hosts, Some(&DrainOrder { by: user, reason, until }), table.as_ref(), &local, console)
+    apply_drain_change(&hosts, Some(&DrainOrder { by: user, reason, until }), table.as_ref(), &local_daemon, console)
 }
 
 /// Returns hosts to service.
 pub fn run_undrain(args: &UndrainArgs, console: &Console) -> Result<Exit, Failure> {
     let hosts = targets::parse_hosts(&args.hosts)?;
-    let local = LocalDaemon::new(&args.client, console)?;
-    let table = local.fetch_full_table().ok();
+    let local_daemon = LocalDaemon::new(&args.client, console)?;
+    let table = local_daemon.fetch_full_table().ok();
     if let Some(table) = &table {
         targets::check_hosts_known(&hosts, table, None)?;
     }
-    apply_drain_change(&hosts, None, table.as_ref(), &local, console)
+    apply_drain_change(&hosts, None, table.as_ref(), &local_daemon, console)
 }
 
 fn missing_reason_error() -> Failure {
     Failure::new(Exit::Usage, "a reason is required", "usage: peermon drain [HOSTS]... --reason TEXT")
 }
 
-fn print_drained_hosts(host_args: &[String], local: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
-    let (hosts, table) = (targets::parse_hosts(host_args)?, local.fetch_full_table()?);
+fn print_drained_hosts(host_args: &[String], local_daemon: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
+    let (hosts, table) = (targets::parse_hosts(host_args)?, local_daemon.fetch_full_table()?);
     targets::check_hosts_known(&hosts, &table, None)?;
     let rows: Vec<&HostView> = if hosts.is_empty() {
         table.hosts.iter().collect()
@@ -100,38 +100,40 @@ fn apply_drain_change(
     hosts: &[SshHost],
     drain_request: Option<&DrainOrder>,
     table: Option<&HostTable>,
-    local: &LocalDaemon,
+    local_daemon: &LocalDaemon,
     console: &Console,
 ) -> Result<Exit, Failure> {
     let local_id = table.map(|table| table.own);
     let find_id = |host: &SshHost| Some(targets::find_host(&host.host(), table?)?.id);
-    let (mut remote_hosts, mut completed): (Vec<_>, Vec<_>) =
+    let (mut remote_hosts, mut updated_hosts): (Vec<_>, Vec<_>) =
         hosts.iter().partition(|host| local_id.is_none() || find_id(host) != local_id);
     // A real host may have the same name as a simulated one.
-    if !remote_hosts.is_empty() && demo::is_demo(&local.daemon) {
+    if !remote_hosts.is_empty() && demo::is_demo(&local_daemon.daemon) {
         return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
     }
     let remote = (!remote_hosts.is_empty())
-        .then(|| SshDrainClient::new(&local.args, &local.settings, &local.daemon))
+        .then(|| SshDrainClient::new(&local_daemon.args, &local_daemon.settings, &local_daemon.daemon))
         .transpose()?;
-    if hosts.is_empty() || !completed.is_empty() {
-        match local.send_drain_request(drain_request) {
+    if hosts.is_empty() || !updated_hosts.is_empty() {
+        match local_daemon.send_drain_request(drain_request) {
             // The ssh login or sudo rule that covers the rest of the list probably covers this host too.
-            Err(failure) if failure.exit == Exit::Refused && remote.is_some() => remote_hosts.append(&mut completed),
+            Err(failure) if failure.exit == Exit::Refused && remote.is_some() => {
+                remote_hosts.append(&mut updated_hosts)
+            }
             result => result?,
         }
     }
-    let (reached, result) =
+    let (updated_remote_hosts, result) =
         remote.map_or((Vec::new(), Ok(())), |remote| remote.send_drain_requests(&remote_hosts, drain_request));
-    completed.extend(reached);
-    let (names, changed): (String, Vec<NodeId>) = if hosts.is_empty() {
+    updated_hosts.extend(updated_remote_hosts);
+    let (names, changed_ids): (String, Vec<NodeId>) = if hosts.is_empty() {
         ("this host".to_owned(), local_id.into_iter().collect())
     } else {
-        let names: Vec<String> = completed.iter().map(|host| host.host()).collect();
-        (fold_host_names(names.iter().map(String::as_str)), completed.into_iter().filter_map(find_id).collect())
+        let names: Vec<String> = updated_hosts.iter().map(|host| host.host()).collect();
+        (fold_host_names(names.iter().map(String::as_str)), updated_hosts.into_iter().filter_map(find_id).collect())
     };
     if !names.is_empty() {
-        let unconfirmed_hosts = local.wait_until_drain_propagates(&changed, drain_request);
+        let unconfirmed_hosts = local_daemon.wait_until_drain_propagates(&changed_ids, drain_request);
         print_drain_result(
             &names,
             drain_request,
@@ -196,9 +198,11 @@ impl LocalDaemon {
         let request = |client: &mut Client| match client.drain(drain_request.cloned()) {
             // Members of group peermon-admin use a separate socket.
             Err(ClientError::Refused(reason)) => {
-                let admin =
+                let admin_client =
                     client.admin_socket().and_then(|socket| Client::connect(&socket, &self.settings.environment).ok());
-                admin.map_or(Err(ClientError::Refused(reason)), |mut admin| admin.drain(drain_request.cloned()))
+                admin_client.map_or(Err(ClientError::Refused(reason)), |mut admin_client| {
+                    admin_client.drain(drain_request.cloned())
+                })
             }
             result => result,
         };
@@ -208,11 +212,11 @@ impl LocalDaemon {
     /// Waits until the table shows the change, so that the next command sees it. Returns the hosts for which it does not.
     fn wait_until_drain_propagates(&self, ids: &[NodeId], drain_request: Option<&DrainOrder>) -> Vec<HostView> {
         let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-        let expected = drain_request.map(|drain_request| (drain_request.reason.clone(), drain_request.until));
+        let expected_drain = drain_request.map(|drain_request| (drain_request.reason.clone(), drain_request.until));
         loop {
             let mut hosts = self.fetch_table().map(|table| table.hosts).unwrap_or_default();
             hosts.retain(|host| {
-                ids.contains(&host.id) && drain_of(host).map(|drain| (drain.reason, drain.until)) != expected
+                ids.contains(&host.id) && drain_of(host).map(|drain| (drain.reason, drain.until)) != expected_drain
             });
             if hosts.is_empty() || Instant::now() >= deadline {
                 return hosts;

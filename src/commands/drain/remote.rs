@@ -38,12 +38,12 @@ impl SshDrainClient {
             return Err(Failure::new(Exit::Refused, message, format_args!("ask {owner}")));
         }
         let deployed_port = deployment::client_port(&settings.environment);
-        let is_selected = |port: Port| match daemon {
+        let is_selected_port = |port: Port| match daemon {
             DaemonSelector::OfPort(selected) => *selected == port,
             DaemonSelector::At(DaemonLocation::Socket(path)) => path.ends_with(format!("{port}.sock")),
             DaemonSelector::At(DaemonLocation::Tcp(_)) => false,
         };
-        if deployed_port.is_some_and(is_selected) {
+        if deployed_port.is_some_and(is_selected_port) {
             let (ssh, saved_network) =
                 (crate::launch::ssh::command::program(settings), DataDir::for_current_user()?.load_network()?);
             return Ok(Self {
@@ -101,12 +101,12 @@ impl SshDrainClient {
     fn remote_command(&self, action: &str) -> String {
         let action = self.port.map_or_else(|| action.to_owned(), |port| format!("{action} -p {port}"));
         // Root must not run a copy in the user's home. Some distributions omit /usr/local/bin from sudo's PATH.
-        let sudo = format!(
+        let sudo_script = format!(
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
         );
-        let sudo = if self.is_private_daemon { "" } else { &sudo };
+        let sudo_script = if self.is_private_daemon { "" } else { &sudo_script };
         let search_script = remote_shell::script_trying_each_executable(&format!(r#"exec "$peermon" {action}"#));
-        remote_shell::command_line(&format!("{sudo}{search_script}; exit {EXIT_NOT_FOUND}"), [])
+        remote_shell::command_line(&format!("{sudo_script}{search_script}; exit {EXIT_NOT_FOUND}"), [])
     }
 
     fn failure_hint(&self, host: &SshHost, result: io::Result<ExitStatus>) -> String {

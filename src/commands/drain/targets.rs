@@ -59,10 +59,10 @@ pub(super) fn check_hosts_known(hosts: &[SshHost], table: &HostTable, args: Opti
         return Ok(());
     };
     let names = short_names(table);
-    let is_unlike_any_host =
+    let resembles_no_host =
         |host: &SshHost| closest_match(&host.host(), &names).is_none() && !resembles_host(&host.host(), &names);
     let hint = match args {
-        Some(args) if hosts.iter().all(is_unlike_any_host) && !args.iter().any(|arg| arg.contains([' ', '['])) => {
+        Some(args) if hosts.iter().all(resembles_no_host) && !args.iter().any(|arg| arg.contains([' ', '['])) => {
             format!("to drain this host, quote the reason: peermon drain \"{}\"", args.join(" "))
         }
         Some(_) | None => unknown_host_hint(&unknown, table),
@@ -71,36 +71,36 @@ pub(super) fn check_hosts_known(hosts: &[SshHost], table: &HostTable, args: Opti
 }
 
 /// Fails if the last argument, `reason`, was probably not meant as one. `hosts` are the arguments before it.
-pub(super) fn reject_mistaken_reason(
+pub(super) fn reject_implausible_reason(
     reason: &str,
     hosts: &[SshHost],
     table: Option<&HostTable>,
 ) -> Result<(), Failure> {
     let reason = reason.trim();
-    let fail = |message: String, hint: String| Err(Failure::new(Exit::Usage, message, hint));
+    let usage_error = |message: String, hint: String| Err(Failure::new(Exit::Usage, message, hint));
     if let Some((_, command)) =
         WRONG_SUBCOMMAND_HINTS.iter().find(|(aliases, _)| aliases.contains(&&*reason.to_ascii_lowercase()))
     {
         let hint = format!("did you mean '{command}'? To use the word as the reason, pass --reason {reason}");
-        return fail(format!("'{reason}' looks like a command, not a reason"), hint);
+        return usage_error(format!("'{reason}' looks like a command, not a reason"), hint);
     }
     if reason.starts_with(is_digit) && time::parse_future_time(reason).is_ok() {
         let hint = "use --until, with quotes around a time that has spaces: --until 'tomorrow 08:00' --reason TEXT";
-        return fail(format!("'{reason}' looks like a time, not a reason"), hint.to_owned());
+        return usage_error(format!("'{reason}' looks like a time, not a reason"), hint.to_owned());
     }
     let host_args: Vec<String> = hosts.iter().map(SshHost::host).collect();
     let mut names = table.map(short_names).unwrap_or_default();
     names.extend(host_args.iter().map(String::as_str));
     // Only a lone word can drain the wrong machine.
     if is_host_list(reason, &names) || (hosts.is_empty() && is_misspelt_host(reason, &names)) {
-        if let (Some(table), Ok(listed)) = (table, parse_hosts(&[reason.to_owned()])) {
-            check_hosts_known(&listed, table, None).map_err(|failure| Failure {
+        if let (Some(table), Ok(hosts_in_reason)) = (table, parse_hosts(&[reason.to_owned()])) {
+            check_hosts_known(&hosts_in_reason, table, None).map_err(|failure| Failure {
                 message: format!("{} (if this is the reason, use --reason)", failure.message),
                 ..failure
             })?;
         }
         let hint = "add one, such as --reason 'new disk'";
-        return fail(format!("a reason is required to drain '{}'", excerpt(reason)), hint.to_owned());
+        return usage_error(format!("a reason is required to drain '{}'", excerpt(reason)), hint.to_owned());
     }
     // "node2 is hot" is a fine reason on node2, and a mistake on any other host.
     let Some((first, rest)) = reason.split_once(char::is_whitespace).filter(|_| hosts.is_empty()) else {
@@ -111,7 +111,7 @@ pub(super) fn reject_mistaken_reason(
         |name: &String| table.is_some_and(|table| find_host(name, table).is_some_and(|host| host.id != table.own));
     if hostlist::expand(first).is_ok_and(|entries| entries.iter().any(is_other_host)) {
         let hint = format!("did you mean: peermon drain {first} \"{}\"? To drain this host, use --reason", rest.trim());
-        return fail(format!("the reason starts with '{first}', which is not this host"), hint);
+        return usage_error(format!("the reason starts with '{first}', which is not this host"), hint);
     }
     Ok(())
 }
@@ -166,10 +166,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reason_after_hosts_may_resemble_a_name() {
+    fn drain_reason_may_resemble_but_not_equal_host_name() {
         let hosts = parse_hosts(&["node3".to_owned(), "gpu1".to_owned()]).unwrap();
-        assert!(reject_mistaken_reason("gpu", &hosts, None).is_ok());
-        assert!(reject_mistaken_reason("gpu1", &hosts, None).is_err());
+        assert!(reject_implausible_reason("gpu", &hosts, None).is_ok());
+        assert!(reject_implausible_reason("gpu1", &hosts, None).is_err());
     }
 
     #[test]

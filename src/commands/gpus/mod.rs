@@ -22,7 +22,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::from_args(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let mut table = query.fetch_and_print_warnings(console)?.table;
     if !args.free {
-        OwnGpus::add_name_or_warn(&query, &mut table, console);
+        OwnGpus::add_user_name_or_warn(&query, &mut table, console);
     }
     let ranking = query.rank(&table);
     console.print_stderr(&query.explanation(&ranking, HostNamingMode::Names));

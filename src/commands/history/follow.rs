@@ -108,22 +108,22 @@ impl NewEventFilter {
 
     /// The events of `log`, fetched at `now`, that have not been seen before.
     fn extract_new_events(&mut self, now: Timestamp, log: Vec<LabEvent>) -> Vec<LabEvent> {
-        let mut previous = std::mem::take(&mut self.seen_event_times);
+        let mut previous_event_times = std::mem::take(&mut self.seen_event_times);
         self.mark_events_seen(now, log.iter());
-        let mut unmatched = log;
+        let mut new_events = log;
         for tolerance in TIME_TOLERANCES_SECONDS {
-            unmatched.retain(|event| {
-                let Some(times) = previous.get_mut(&event_content(event)) else { return true };
+            new_events.retain(|event| {
+                let Some(times) = previous_event_times.get_mut(&event_content(event)) else { return true };
                 let position = times.iter().position(|time| time.abs_diff(self.event_time(now, event)) <= tolerance);
                 position.map(|position| times.remove(position)).is_none()
             });
         }
-        unmatched.retain(|event| {
+        new_events.retain(|event| {
             let host_and_problem = (event.name.clone(), problem_name(event));
             self.event_time(now, event) >= self.earliest_new_event_time
                 && self.last_printed.insert(host_and_problem, event_content(event)) != Some(event_content(event))
         });
-        unmatched
+        new_events
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn late_added_events_from_before_start_are_skipped() {
+    fn backfilled_events_older_than_command_start_are_skipped() {
         let mut filter = NewEventFilter::new(START, START, None, &[]);
         assert_eq!(poll(&mut filter, 900, &[(5_000, "left"), (600, "dead")]), ["dead"]);
     }

@@ -60,13 +60,7 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     } else if args.csv {
         history::csv(span)
     } else {
-        history::format_host(
-            host,
-            span,
-            &history.events,
-            &time::seconds_ago_to_time_formatter(),
-            is_ascii_only(console),
-        )
+        history::format_host(host, span, &history.events, &time::past_time_formatter(), is_ascii_only(console))
     };
     console.print(&text)?;
     report_history_gaps(&history, since, console);
@@ -81,7 +75,7 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
     }
     let mut history = fetch_history(&args.client, &HistoryQuery::Events, console)?;
     history.events.retain(|event| event.ago_seconds <= since.unwrap_or(u64::MAX));
-    let format_time = time::seconds_ago_to_time_formatter();
+    let format_time = time::past_time_formatter();
     console.print(&if args.json {
         json::history(&history)
     } else {
@@ -103,15 +97,15 @@ pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: 
     let history =
         fetch_history(&args.client, &HistoryQuery::Then(u32::try_from(seconds_ago).unwrap_or(u32::MAX)), console)?;
     if history.hosts.is_empty() {
-        let hint = history::short_history_warning(&history, u64::MAX).unwrap_or_default();
+        let hint = history::incomplete_history_warning(&history, u64::MAX).unwrap_or_default();
         return Err(Failure::new(
             Exit::NoEligibleHost,
-            format_args!("no history for {}", time::seconds_ago_to_time_formatter()(seconds_ago)),
+            format_args!("no history for {}", time::past_time_formatter()(seconds_ago)),
             hint,
         ));
     }
     if console.is_stderr_terminal() {
-        console.info(format_args!("hosts at {}", time::seconds_ago_to_time_formatter()(seconds_ago)));
+        console.info(format_args!("hosts at {}", time::past_time_formatter()(seconds_ago)));
     }
     console.print(&if args.json { json::history(&history) } else { history::format_past_snapshot(&history.hosts) })?;
     if let Some(backfill) = history
@@ -134,12 +128,12 @@ fn fetch_history(
 
 /// Reports the periods that are missing or were fetched from a peer.
 fn report_history_gaps(history: &HistoryReply, since: Option<u64>, console: &Console) {
-    let format_time = time::seconds_ago_to_time_formatter();
+    let format_time = time::past_time_formatter();
     for backfill in history.heard_from.iter().filter(|backfill| backfill.until_seconds <= since.unwrap_or(u64::MAX)) {
         let (from, until) = (format_time(backfill.from_seconds), format_time(backfill.until_seconds));
         console.info(format_args!("history from {from} to {until} was fetched from {}", backfill.name));
     }
-    if let Some(missing) = history::short_history_warning(history, since.unwrap_or(0)) {
+    if let Some(missing) = history::incomplete_history_warning(history, since.unwrap_or(0)) {
         console.warn(missing);
     }
 }

@@ -10,7 +10,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
 use crate::launch::job::control;
 use crate::launch::job::detached::runner;
-use crate::launch::job::records::Store;
+use crate::launch::job::records::JobStore;
 use crate::launch::job::target::{detach, holder, supervisor, takeover, terminal};
 use args::HoldStep;
 
@@ -30,7 +30,7 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
         }
         HoldStep::Supervise => supervisor::supervise()?,
         HoldStep::SuperviseDetached => detach::start_supervisor()?,
-        HoldStep::Runner { store } => runner::run(Store::at(store.clone()))?,
+        HoldStep::Runner { store } => runner::run(JobStore::at(store.clone()))?,
         HoldStep::Launch { .. } => super::run::launch_detached()?,
         HoldStep::Job => control::host::serve()?,
         HoldStep::Terminal { program, arguments } => {

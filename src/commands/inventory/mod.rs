@@ -13,7 +13,7 @@ use args::InventoryArgs;
 pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
     let hosts = query.fetch_and_print_warnings(console)?.table.hosts;
-    for host in hosts.iter().filter(|host| inventory::has_reserved_keys(host)) {
+    for host in hosts.iter().filter(|host| inventory::has_ansible_reserved_keys(host)) {
         console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
     }
     let text = match &args.host {

@@ -66,8 +66,8 @@ fn seed_addresses(table: &HostTable) -> Vec<SocketAddr> {
     let Some(local_address) = local_hosts.map(|host| SocketAddr::new(host.address, host.port)).next() else {
         return Vec::new();
     };
-    let others = live_peers.map(|host| SocketAddr::new(host.address, host.port));
-    [local_address].into_iter().chain(others).take(MAX_SHARED_SEEDS).collect()
+    let peer_addresses = live_peers.map(|host| SocketAddr::new(host.address, host.port));
+    [local_address].into_iter().chain(peer_addresses).take(MAX_SHARED_SEEDS).collect()
 }
 
 /// Reads the daemon's keys with the invoking user's permissions.
@@ -133,18 +133,18 @@ fn join_instructions(args: &InviteArgs, diagnostics: &Checkup, address: SocketAd
     let (sudo, user) = if diagnostics.private { ("", " --user") } else { ("sudo ", "") };
     let intro =
         if args.uses == 1 { "On the new host".to_owned() } else { format!("On each of the {} new hosts", args.uses) };
-    let validity = match (args.expire / 60, args.expire % 60) {
+    let expiry_text = match (args.expire / 60, args.expire % 60) {
         (minutes @ 2.., 0) => format!("{minutes} minutes"),
         _ => format!("{} seconds", args.expire),
     };
     format!(
-        "{intro}, run one of these commands within {validity} and enter the code below:\n    {sudo}peermon join {host}\n    \
+        "{intro}, run one of these commands within {expiry_text} and enter the code below:\n    {sudo}peermon join {host}\n    \
          {sudo}./install.sh{user} --join {host}      # if peermon is not installed yet\n"
     )
 }
 
 fn exit_status(args: &InviteArgs, attempts: JoinAttemptCounts) -> Result<Exit, Failure> {
-    let JoinAttemptCounts { admitted_clients: admitted, wrong_code_count: guesses, .. } = attempts;
+    let JoinAttemptCounts { admitted_count: admitted, wrong_code_count: guesses, .. } = attempts;
     if admitted == args.uses {
         return Ok(Exit::Success);
     }

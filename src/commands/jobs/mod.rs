@@ -14,28 +14,28 @@ use std::collections::BTreeSet;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::jobs::{self, JobRow, RecordDetails};
-use crate::launch::job::records::{Progress, StoredJob};
+use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
+use crate::launch::job::records::{JobProgress, StoredJob};
 use crate::os::clock;
 use args::{CompletionKind, JobsArgs};
-use session::{Session, Snapshot};
+use session::{JobSession, JobSnapshot};
 use survey::Job;
 
 /// How long a job stays in the list after its end.
-const SHOWN_AFTER_END_SECONDS: u64 = 7 * 24 * 3600;
+const ENDED_JOB_DISPLAY_SECONDS: u64 = 7 * 24 * 3600;
 
 /// Lists jobs.
 pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
-    let session = Session::open(&args.client, console)?;
+    let session = JobSession::open(&args.client, console)?;
     if let Some(kind) = args.words {
         return console.print(&completion_words(&session, kind)?).map(|()| Exit::Success);
     }
     let mut snapshot = session.snapshot(!args.all)?;
     snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
     let mut jobs = survey::survey(&session, &snapshot, false);
-    jobs.retain(|job| if args.all { job.has_processes_or_waits() } else { job.stored.as_ref().is_none_or(is_recent) });
+    jobs.retain(|job| if args.all { job.is_cancellable() } else { job.stored.as_ref().is_none_or(is_recent) });
 
-    let details: Vec<Option<RecordDetails>> = jobs.iter().map(record_details).collect();
+    let details: Vec<Option<DetachedJobDetails>> = jobs.iter().map(record_details).collect();
     let rows: Vec<JobRow> = jobs
         .iter()
         .zip(&details)
@@ -49,7 +49,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
         console.info(if args.all { "no job is running or waiting" } else { "you have no jobs" });
     }
-    for (id, error) in &snapshot.unusable {
+    for (id, error) in &snapshot.unusable_records {
         console.warn(format_args!("skipped the record of job {id}: {error}"));
     }
     for notice in jobs::notices(&snapshot.list) {
@@ -58,20 +58,20 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     session.resume_stalled_jobs();
     match snapshot.daemon_error {
         Some(failure) => {
-            let missing = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
-            Err(Failure { message: format!("{missing} are not listed: {}", failure.message), ..failure })
+            let omitted_job_kinds = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
+            Err(Failure { message: format!("{omitted_job_kinds} are not listed: {}", failure.message), ..failure })
         }
         None => Ok(Exit::Success),
     }
 }
 
 fn is_recent(job: &StoredJob) -> bool {
-    !matches!(&job.progress, Progress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) > SHOWN_AFTER_END_SECONDS)
+    !matches!(&job.progress, JobProgress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) > ENDED_JOB_DISPLAY_SECONDS)
 }
 
-fn record_details(job: &Job) -> Option<RecordDetails> {
+fn record_details(job: &Job) -> Option<DetachedJobDetails> {
     let record = &job.stored.as_ref()?.record;
-    Some(RecordDetails {
+    Some(DetachedJobDetails {
         exit_code: job.end().and_then(|end| end.exit_code),
         reason: job.note.clone(),
         command: record.command.clone(),
@@ -83,14 +83,14 @@ fn record_details(job: &Job) -> Option<RecordDetails> {
 }
 
 /// Ids and names, one per line. Nothing here may be slow or change a job.
-fn completion_words(session: &Session, kind: CompletionKind) -> Result<String, Failure> {
+fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String, Failure> {
     let mut snapshot = match kind {
-        CompletionKind::Detached => session.add_records(Snapshot::default())?,
+        CompletionKind::Detached => session.add_records(JobSnapshot::default())?,
         CompletionKind::Unfinished => session.snapshot(true)?,
     };
     snapshot.stored.retain(is_recent);
     // bash expands the words that it offers.
-    let is_plain = |name: &str| {
+    let is_shell_safe = |name: &str| {
         name.starts_with(char::is_alphanumeric)
             && name.chars().all(|char| char.is_alphanumeric() || "-_.+".contains(char))
     };
@@ -98,7 +98,7 @@ fn completion_words(session: &Session, kind: CompletionKind) -> Result<String, F
     for job in select::candidates(&snapshot).iter().filter(|job| job.is_unfinished || kind == CompletionKind::Detached)
     {
         words.insert(format!("{}\n", job.id));
-        words.extend(is_plain(job.name).then(|| format!("{}\n", job.name)));
+        words.extend(is_shell_safe(job.name).then(|| format!("{}\n", job.name)));
     }
     Ok(words.into_iter().collect())
 }

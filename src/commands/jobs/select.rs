@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::session::{Session, Snapshot};
+use super::session::{JobSession, JobSnapshot};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
-use crate::launch::job::records::{Progress, StoredJob};
+use crate::launch::job::records::{JobProgress, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId};
 
 /// With fewer characters, a mistyped name would too often be the start of some id.
@@ -15,7 +15,7 @@ const PREFIX_CHARS_MIN: usize = 3;
 const LISTED_MATCHES_MAX: usize = 8;
 
 /// One of the user's jobs.
-pub(crate) struct Candidate<'a> {
+pub(crate) struct JobCandidate<'a> {
     pub id: JobId,
     pub name: &'a str,
     pub is_unfinished: bool,
@@ -28,38 +28,40 @@ enum SelectError {
     Ambiguous(Vec<JobId>),
 }
 
-pub(crate) fn candidates(snapshot: &Snapshot) -> Vec<Candidate<'_>> {
-    let unusable = snapshot.unusable.iter().map(|(id, _)| Candidate { id: *id, name: "", is_unfinished: false });
-    let listed = snapshot.list.jobs.iter().filter(|job| job.is_own).map(|job| Candidate {
+pub(crate) fn candidates(snapshot: &JobSnapshot) -> Vec<JobCandidate<'_>> {
+    let unusable_records =
+        snapshot.unusable_records.iter().map(|(id, _)| JobCandidate { id: *id, name: "", is_unfinished: false });
+    let listed = snapshot.list.jobs.iter().filter(|job| job.is_own).map(|job| JobCandidate {
         id: job.id,
         name: job.label.as_deref().unwrap_or_default(),
         is_unfinished: true,
     });
-    let stored = snapshot.stored.iter().map(|StoredJob { record, progress }| Candidate {
+    let stored = snapshot.stored.iter().map(|StoredJob { record, progress }| JobCandidate {
         id: record.id,
         name: &record.name,
-        is_unfinished: !matches!(progress, Progress::Ended(..)),
+        is_unfinished: !matches!(progress, JobProgress::Ended(..)),
     });
-    let by_id: BTreeMap<JobId, Candidate> = unusable.chain(listed).chain(stored).map(|job| (job.id, job)).collect();
+    let by_id: BTreeMap<JobId, JobCandidate> =
+        unusable_records.chain(listed).chain(stored).map(|job| (job.id, job)).collect();
     by_id.into_values().collect()
 }
 
 /// Resolves each word. With `prefers_unfinished`, a name that one unfinished job shares with ended ones means that job.
 pub(crate) fn select(
-    session: &Session,
-    snapshot: &Snapshot,
+    session: &JobSession,
+    snapshot: &JobSnapshot,
     words: &[String],
     prefers_unfinished: bool,
 ) -> Vec<Result<JobId, Failure>> {
     let candidates = candidates(snapshot);
-    let mut everyone = None;
-    let mut explain = |word: &str, error| {
+    let mut all_users_jobs = None;
+    let mut to_failure = |word: &str, error| {
         let quoted = excerpt(word, 2 * JOB_LABEL_BYTES_MAX);
         let suggestion = match error {
             SelectError::Ambiguous(ids) => {
                 let listed: Vec<String> = ids.iter().take(LISTED_MATCHES_MAX).map(JobId::to_string).collect();
-                let more = if ids.len() > listed.len() { ", ..." } else { "" };
-                let message = format!("'{quoted}' matches {} jobs: {}{more}", ids.len(), listed.join(", "));
+                let ellipsis = if ids.len() > listed.len() { ", ..." } else { "" };
+                let message = format!("'{quoted}' matches {} jobs: {}{ellipsis}", ids.len(), listed.join(", "));
                 return Failure::new(Exit::Failed, message, "give the id; 'peermon jobs' lists your jobs");
             }
             SelectError::Unknown(suggestion) => suggestion,
@@ -71,8 +73,8 @@ pub(crate) fn select(
             };
         }
         if let Ok(id) = word.parse::<JobId>()
-            && everyone
-                .get_or_insert_with(|| session.ask_daemon(false).list.jobs)
+            && all_users_jobs
+                .get_or_insert_with(|| session.fetch_daemon_snapshot(false).list.jobs)
                 .iter()
                 .any(|job| job.id == id && !job.is_own)
         {
@@ -84,18 +86,21 @@ pub(crate) fn select(
         );
         Failure::new(Exit::Failed, format_args!("none of your jobs matches '{quoted}'"), hint)
     };
-    words.iter().map(|word| find(word, &candidates, prefers_unfinished).map_err(|error| explain(word, error))).collect()
+    words
+        .iter()
+        .map(|word| find_job(word, &candidates, prefers_unfinished).map_err(|error| to_failure(word, error)))
+        .collect()
 }
 
 /// `candidates` are sorted by id.
-fn find(word: &str, candidates: &[Candidate], prefers_unfinished: bool) -> Result<JobId, SelectError> {
+fn find_job(word: &str, candidates: &[JobCandidate], prefers_unfinished: bool) -> Result<JobId, SelectError> {
     let word = word.trim();
     if let Ok(id) = word.parse()
         && candidates.binary_search_by_key(&id, |job| job.id).is_ok()
     {
         return Ok(id);
     }
-    let mut matches: Vec<&Candidate> =
+    let mut matches: Vec<&JobCandidate> =
         candidates.iter().filter(|job| !word.is_empty() && job.name.trim() == word).collect();
     let lower_case = word.to_lowercase();
     if matches.is_empty() && word.len() >= PREFIX_CHARS_MIN {
@@ -106,21 +111,21 @@ fn find(word: &str, candidates: &[Candidate], prefers_unfinished: bool) -> Resul
     }
     match matches[..] {
         [job] => Ok(job.id),
-        [] => Err(SelectError::Unknown(similar_word(&lower_case, candidates))),
+        [] => Err(SelectError::Unknown(closest_id_or_name(&lower_case, candidates))),
         _ => Err(SelectError::Ambiguous(matches.iter().map(|job| job.id).collect())),
     }
 }
 
 /// The closest id or name, if it differs in at most a quarter of its characters or contains the word.
-fn similar_word(word: &str, candidates: &[Candidate]) -> Option<String> {
+fn closest_id_or_name(word: &str, candidates: &[JobCandidate]) -> Option<String> {
     let known =
         candidates.iter().flat_map(|job| [job.id.to_string(), job.name.to_owned()]).filter(|known| !known.is_empty());
     let similar = known.filter_map(|known| {
         let lower_case = known.to_lowercase();
         let distance = strsim::osa_distance(word, &lower_case);
-        let is_related = !word.is_empty() && lower_case.starts_with(word)
+        let is_partial_match = !word.is_empty() && lower_case.starts_with(word)
             || known.len() > PREFIX_CHARS_MIN && word.contains(&lower_case);
-        (distance <= known.len().div_ceil(4) || is_related).then_some((distance, known))
+        (distance <= known.len().div_ceil(4) || is_partial_match).then_some((distance, known))
     });
     similar.min().map(|(_, known)| known)
 }
@@ -129,7 +134,7 @@ fn similar_word(word: &str, candidates: &[Candidate]) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn jobs() -> [Candidate<'static>; 5] {
+    fn jobs() -> [JobCandidate<'static>; 5] {
         [
             ("bertaaaa", "", true),
             ("kq3vx7ab", "bert", true),
@@ -137,11 +142,11 @@ mod tests {
             ("mz2hd5rt", "sweep", true),
             ("nnnnnnnn", "kq3vx7ab", true),
         ]
-        .map(|(id, name, is_unfinished)| Candidate { id: id.parse().unwrap(), name, is_unfinished })
+        .map(|(id, name, is_unfinished)| JobCandidate { id: id.parse().unwrap(), name, is_unfinished })
     }
 
     #[test]
-    fn id_beats_name_which_beats_prefix() {
+    fn job_lookup_prefers_id_then_name_then_id_prefix() {
         for (word, id) in [
             ("kq3vx7ab", "kq3vx7ab"),
             ("bert", "kq3vx7ab"),
@@ -150,20 +155,20 @@ mod tests {
             ("MZ2HD5RT", "mz2hd5rt"),
             ("mz2hd5rt\r", "mz2hd5rt"),
         ] {
-            assert_eq!(find(word, &jobs(), false), Ok(id.parse().unwrap()), "{word}");
+            assert_eq!(find_job(word, &jobs(), false), Ok(id.parse().unwrap()), "{word}");
         }
     }
 
     #[test]
-    fn ambiguous_word_lists_its_matches() {
+    fn ambiguous_job_argument_error_lists_matching_ids() {
         let ambiguous = |ids: [&str; 2]| Err(SelectError::Ambiguous(ids.map(|id| id.parse().unwrap()).to_vec()));
-        assert_eq!(find("kq3", &jobs(), false), ambiguous(["kq3vx7ab", "kq3zzzzz"]));
-        assert_eq!(find("sweep", &jobs(), false), ambiguous(["kq3zzzzz", "mz2hd5rt"]));
-        assert_eq!(find("sweep", &jobs(), true), Ok("mz2hd5rt".parse().unwrap()));
+        assert_eq!(find_job("kq3", &jobs(), false), ambiguous(["kq3vx7ab", "kq3zzzzz"]));
+        assert_eq!(find_job("sweep", &jobs(), false), ambiguous(["kq3zzzzz", "mz2hd5rt"]));
+        assert_eq!(find_job("sweep", &jobs(), true), Ok("mz2hd5rt".parse().unwrap()));
     }
 
     #[test]
-    fn mistyped_word_only_gets_a_suggestion() {
+    fn mistyped_job_argument_fails_with_suggestion() {
         for (word, suggestion) in [
             ("mz2hd5tr", Some("mz2hd5rt")),
             ("Bert2", Some("bert")),
@@ -172,7 +177,11 @@ mod tests {
             ("12345", None),
             ("", None),
         ] {
-            assert_eq!(find(word, &jobs(), true), Err(SelectError::Unknown(suggestion.map(str::to_owned))), "{word}");
+            assert_eq!(
+                find_job(word, &jobs(), true),
+                Err(SelectError::Unknown(suggestion.map(str::to_owned))),
+                "{word}"
+            );
         }
     }
 }

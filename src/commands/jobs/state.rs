@@ -4,7 +4,7 @@ use crate::launch::job::control::remote::RemoteError;
 use crate::model::job::JobState;
 
 /// Time for a new job to reach the daemon's queue.
-const REGISTRATION_SECONDS: u64 = 5;
+const QUEUE_REGISTRATION_GRACE_SECONDS: u64 = 5;
 
 /// How long a host may be unreachable before its jobs count as lost, as with the default of `run --lost-after`.
 const LOST_AFTER_SECONDS: u64 = 300;
@@ -13,26 +13,26 @@ const LOST_AFTER_SECONDS: u64 = 300;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HostStatus {
     /// It has sent its jobs.
-    Answered,
+    JobsReported,
     /// Its list is missing, or there is no daemon to ask.
     Unknown,
     /// It has not reported for this many seconds.
     Down(u64),
     /// It is not in the host table.
-    Absent,
+    NotInTable,
 }
 
 /// A state, and its explanation for the user.
-pub(super) type Verdict = (JobState, Option<String>);
+pub(super) type StateWithNote = (JobState, Option<String>);
 
 /// The state of a job that waits on another host, is not listed, and was submitted `age_seconds` ago.
-pub(super) fn unlisted_waiting_job(origin: &str, status: HostStatus, age_seconds: u64) -> Verdict {
+pub(super) fn infer_unlisted_job_state(origin: &str, status: HostStatus, age_seconds: u64) -> StateWithNote {
     let reason = match status {
         HostStatus::Unknown => return (JobState::Waiting, Some(format!("not confirmed by {origin}"))),
-        _ if age_seconds < REGISTRATION_SECONDS => return (JobState::Waiting, None),
-        HostStatus::Answered => resume_hint(origin),
+        _ if age_seconds < QUEUE_REGISTRATION_GRACE_SECONDS => return (JobState::Waiting, None),
+        HostStatus::JobsReported => resume_hint(origin),
         HostStatus::Down(_) => format!("{origin} is down; when it is back, run 'peermon jobs' there"),
-        HostStatus::Absent => format!("{origin} is down or in another network; run 'peermon jobs' there"),
+        HostStatus::NotInTable => format!("{origin} is down or in another network; run 'peermon jobs' there"),
     };
     (JobState::Stalled, Some(reason))
 }
@@ -43,12 +43,12 @@ pub(super) fn resume_hint(origin: &str) -> String {
 
 /// The state of a job that has started and is not listed, if its host cannot be asked. `lost` is a presumption here, and
 /// is not recorded.
-pub(super) fn unconfirmed_started_job(host: &str, status: HostStatus, error: &RemoteError) -> Verdict {
+pub(super) fn infer_unconfirmed_job_state(host: &str, status: HostStatus, error: &RemoteError) -> StateWithNote {
     match status {
-        HostStatus::Answered => {
+        HostStatus::JobsReported => {
             (JobState::Lost, Some(format!("no longer on {host}, and its result is unknown: {error}")))
         }
-        HostStatus::Down(LOST_AFTER_SECONDS..) | HostStatus::Absent if error.is_unreachable() => {
+        HostStatus::Down(LOST_AFTER_SECONDS..) | HostStatus::NotInTable if error.is_unreachable() => {
             (JobState::Lost, Some(format!("{host} is down")))
         }
         _ if error.is_unreachable() => (JobState::Running, Some(format!("no contact with {host}"))),
@@ -62,33 +62,33 @@ mod tests {
     use crate::launch::ssh::login_error::LoginError;
 
     #[test]
-    fn unlisted_waiting_job_stalls_unless_new() {
+    fn job_missing_from_queue_is_stalled_unless_just_submitted() {
         for (status, age, expected) in [
-            (HostStatus::Answered, 1, JobState::Waiting),
-            (HostStatus::Answered, 60, JobState::Stalled),
+            (HostStatus::JobsReported, 1, JobState::Waiting),
+            (HostStatus::JobsReported, 60, JobState::Stalled),
             (HostStatus::Down(9), 60, JobState::Stalled),
-            (HostStatus::Absent, 60, JobState::Stalled),
+            (HostStatus::NotInTable, 60, JobState::Stalled),
             (HostStatus::Unknown, 60, JobState::Waiting),
         ] {
-            let (state, note) = unlisted_waiting_job("login1", status, age);
+            let (state, note) = infer_unlisted_job_state("login1", status, age);
             assert_eq!((state, note.is_some_and(|note| note.contains("login1"))), (expected, age > 1), "{status:?}");
         }
     }
 
     #[test]
-    fn short_outage_does_not_lose_job() {
+    fn job_is_not_marked_lost_during_short_outage() {
         let error = |cause| RemoteError::Login { cause, message: String::new() };
         let (unreachable, denied) = (error(LoginError::Network(String::new())), error(LoginError::Denied));
         for (status, error, expected) in [
             (HostStatus::Down(LOST_AFTER_SECONDS - 1), &unreachable, JobState::Running),
             (HostStatus::Down(LOST_AFTER_SECONDS), &unreachable, JobState::Lost),
-            (HostStatus::Absent, &unreachable, JobState::Lost),
+            (HostStatus::NotInTable, &unreachable, JobState::Lost),
             (HostStatus::Unknown, &unreachable, JobState::Running),
             (HostStatus::Down(LOST_AFTER_SECONDS), &denied, JobState::Running),
-            (HostStatus::Absent, &denied, JobState::Running),
-            (HostStatus::Answered, &denied, JobState::Lost),
+            (HostStatus::NotInTable, &denied, JobState::Running),
+            (HostStatus::JobsReported, &denied, JobState::Lost),
         ] {
-            let (state, note) = unconfirmed_started_job("node3", status, error);
+            let (state, note) = infer_unconfirmed_job_state("node3", status, error);
             assert_eq!(state, expected, "{status:?}, {error:?}");
             assert!(note.unwrap().contains("node3"));
         }

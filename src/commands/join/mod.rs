@@ -44,32 +44,37 @@ const MAX_PROMPTS: u32 = 5;
 /// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     let scope = if args.user || privileges::current_uid() != 0 { DaemonScope::User } else { DaemonScope::System };
-    let target = JoiningDaemonConfig::for_scope(scope)?;
-    let needs_restart = target.join(&args.host, args.replace || target.has_no_seeds_or_peers(), console)?;
-    match target.connect_daemon() {
+    let daemon_config = LocalDaemonConfig::for_scope(scope)?;
+    let needs_restart =
+        daemon_config.join(&args.host, args.replace || daemon_config.has_no_seeds_or_peers(), console)?;
+    match daemon_config.connect_daemon() {
         Some((_, pid)) if needs_restart => {
             let message = format!("the network name changed; restart the daemon (process {pid}) to finish joining");
             console.info(message);
         }
         Some((mut client, pid)) => {
             kill(pid, Signal::SIGHUP).map_err(|errno| {
-                Failure::new(Exit::Failed, format_args!("cannot reload the daemon ({errno})"), target.start_command())
+                Failure::new(
+                    Exit::Failed,
+                    format_args!("cannot reload the daemon ({errno})"),
+                    daemon_config.start_command(),
+                )
             })?;
-            target.wait_for_peers(&mut client, console);
+            daemon_config.wait_for_peers(&mut client, console);
         }
-        None => console.info(format_args!("no daemon is running; start it with: {}", target.start_command())),
+        None => console.info(format_args!("no daemon is running; start it with: {}", daemon_config.start_command())),
     }
     Ok(Exit::Success)
 }
 
 /// The configuration of the daemon that is joining.
-pub(super) struct JoiningDaemonConfig {
+pub(super) struct LocalDaemonConfig {
     scope: DaemonScope,
     environment: Environment,
     settings: DaemonSettings,
 }
 
-impl JoiningDaemonConfig {
+impl LocalDaemonConfig {
     pub fn for_scope(scope: DaemonScope) -> Result<Self, Failure> {
         let environment = Environment::of_process();
         let source = DaemonConfigSources { flags: FileSettings::default(), scope, environment: environment.clone() };

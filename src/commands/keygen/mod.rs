@@ -38,33 +38,33 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Checks that a daemon would accept each file and that each shares a key with the first.
 fn check_key_files(paths: &[PathBuf]) -> Result<Exit, Failure> {
-    let trusted = daemon::trusted_owners(DaemonScope::System, privileges::current_uid());
-    let mut first: Option<Keyring> = None;
+    let key_owners = daemon::trusted_owners(DaemonScope::System, privileges::current_uid());
+    let mut first_keyring: Option<Keyring> = None;
     for path in paths {
-        let keyring = daemon::load_keyring(&DefaultOrExplicitPath::Explicit(path.clone()), trusted)
+        let keyring = daemon::load_keyring(&DefaultOrExplicitPath::Explicit(path.clone()), key_owners)
             .map_err(|error| unusable_key_failure(path, &error))?;
         let Some(keyring) = keyring else { continue };
-        if first.as_ref().is_some_and(|first| !first.shares_key_with(&keyring)) {
+        if first_keyring.as_ref().is_some_and(|first_keyring| !first_keyring.shares_key_with(&keyring)) {
             let message = format!("{} has no key in common with {}", path.display(), paths[0].display());
             let hint = "use a key that the other hosts have; see man peermon-keygen for key rotation";
             return Err(Failure::new(Exit::Failed, message, hint));
         }
-        first = first.or(Some(keyring));
+        first_keyring = first_keyring.or(Some(keyring));
     }
     Ok(Exit::Success)
 }
 
 /// Explains an unusable key file. Never suggests chmod for a file that holds no key, such as /etc/passwd.
 fn unusable_key_failure(path: &Path, error: &FilesError) -> Failure {
-    let not_a_key_detail = match error {
+    let invalid_key_detail = match error {
         FilesError::Key { error, .. } => Some(format!(" ({error})")),
-        FilesError::Secret(
+        FilesError::KeyFileAccess(
             SecretError::TooPermissive { contains_key: false, .. }
             | SecretError::WrongOwner { contains_key: false, .. },
         ) => Some(String::new()),
         _ => None,
     };
-    let Some(detail) = not_a_key_detail else { return Failure::new(Exit::Failed, error, files_hint(error)) };
+    let Some(detail) = invalid_key_detail else { return Failure::new(Exit::Failed, error, files_hint(error)) };
     let hint = "a key file has one to four lines of 64 hex digits; create one with peermon keygen FILE";
     Failure::new(Exit::Failed, format_args!("{} is not a key file{detail}", path.display()), hint)
 }

@@ -5,49 +5,49 @@ pub mod args;
 use std::{fs, io, slice, thread};
 
 use super::jobs::select::select;
-use super::jobs::session::{Place, Session, Snapshot};
+use super::jobs::session::{JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::survey;
-use super::jobs::watch::{POLL_INTERVAL, Watcher, describe, describe_end, require_record};
+use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_end, describe_job_state, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::control::log;
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
-use crate::launch::job::records::{JobRecord, Progress, Start};
+use crate::launch::job::records::{JobProgress, JobRecord, Start};
 use crate::model::job::JobState;
 use args::LogsArgs;
 
 /// Prints the log, from a shared file system or over ssh.
 pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
-    let session = Session::open(&args.client, console)?;
+    let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
     let mut snapshot = session.snapshot(true)?;
     let id = select(&session, &snapshot, slice::from_ref(&args.job), true).remove(0)?;
     snapshot.retain(&[id].into());
     let record = require_record(&snapshot, id, "output")?;
-    let mut watcher = Watcher::new(&session, [id]);
+    let mut watcher = JobWatcher::new(&session, [id]);
     let mut progress = snapshot.stored[0].progress.clone();
-    if progress == Progress::Waiting {
+    if progress == JobProgress::Waiting {
         for job in survey(&session, &snapshot, false) {
             let reason = job.note.or(job.summary.reason.map(|reason| reason.to_string()));
-            console.info(describe(id, job.summary.state, None, reason.as_deref()));
+            console.info(describe_job_state(id, job.summary.state, None, reason.as_deref()));
         }
     }
     let start = loop {
         match progress {
-            Progress::Started(start) | Progress::Ended(Some(start), _) => break start,
-            Progress::Ended(None, end) => {
+            JobProgress::Started(start) | JobProgress::Ended(Some(start), _) => break start,
+            JobProgress::Ended(None, end) => {
                 return Err(Failure::new(Exit::Failed, format_args!("no output: {}", describe_end(id, &end)), ""));
             }
-            Progress::Waiting if !args.follow => return Ok(Exit::Success),
-            Progress::Waiting => thread::sleep(POLL_INTERVAL),
+            JobProgress::Waiting if !args.follow => return Ok(Exit::Success),
+            JobProgress::Waiting => thread::sleep(POLL_INTERVAL),
         }
         progress = watcher.progress(id)?;
     };
-    let source = Log { session: &session, snapshot: &snapshot, record, start: &start };
-    let is_output_open = source.print(args.follow.then_some(&mut watcher))?;
+    let job_log = JobLog { session: &session, snapshot: &snapshot, record, start: &start };
+    let is_output_open = job_log.print(args.follow.then_some(&mut watcher))?;
     if args.follow
         && is_output_open
-        && let Progress::Ended(_, end) = Watcher::new(&session, [id]).progress(id)?
+        && let JobProgress::Ended(_, end) = JobWatcher::new(&session, [id]).progress(id)?
         && end.state != JobState::Done
     {
         console.info(describe_end(id, &end));
@@ -55,17 +55,17 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     Ok(Exit::Success)
 }
 
-struct Log<'a> {
-    session: &'a Session<'a>,
-    snapshot: &'a Snapshot,
+struct JobLog<'a> {
+    session: &'a JobSession<'a>,
+    snapshot: &'a JobSnapshot,
     record: &'a JobRecord,
     start: &'a Start,
 }
 
-impl Log<'_> {
+impl JobLog<'_> {
     /// Follows the log if there is a `watcher`. Returns false if the reader has closed the output.
-    fn print(&self, watcher: Option<&mut Watcher>) -> Result<bool, Failure> {
-        let Place::Remote { host, ssh } = self.snapshot.owner_place(self.record, self.start) else {
+    fn print(&self, watcher: Option<&mut JobWatcher>) -> Result<bool, Failure> {
+        let JobLocation::Remote { host, ssh } = self.snapshot.owner_process_location(self.record, self.start) else {
             return self.print_local_file(watcher);
         };
         let path = &self.record.log;
@@ -90,12 +90,14 @@ impl Log<'_> {
         }
     }
 
-    fn print_local_file(&self, mut watcher: Option<&mut Watcher>) -> Result<bool, Failure> {
+    fn print_local_file(&self, mut watcher: Option<&mut JobWatcher>) -> Result<bool, Failure> {
         // The caller's next look at the record reports an error.
-        let is_growing = || {
-            watcher.as_mut().is_some_and(|watcher| matches!(watcher.progress(self.record.id), Ok(Progress::Started(_))))
+        let is_job_running = || {
+            watcher
+                .as_mut()
+                .is_some_and(|watcher| matches!(watcher.progress(self.record.id), Ok(JobProgress::Started(_))))
         };
-        match log::copy(&self.record.log, &mut io::stdout(), is_growing) {
+        match log::copy(&self.record.log, &mut io::stdout(), is_job_running) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             Err(error) if error.raw_os_error().is_some() => {

@@ -45,8 +45,8 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let slots = resolve_slots(args)?;
     let request = slot_request_from_args(args)?;
     let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
-    let to_stdout = args.info || path == Path::new("-") || atomic_file::is_stdout(path);
-    if args.print_include && (to_stdout || format != HostfileFormat::DeepSpeed) {
+    let writes_to_stdout = args.info || path == Path::new("-") || atomic_file::is_stdout(path);
+    if args.print_include && (writes_to_stdout || format != HostfileFormat::DeepSpeed) {
         let message = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
         return Err(Failure::new(Exit::Usage, message, ""));
     }
@@ -74,8 +74,9 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         SlotRequest::Cpus(_) | SlotRequest::CpusExactly(_) => None,
     };
     query.check_enough_hosts(&ranking, &host_table, requested_hosts)?;
-    let SlotAssignment { hosts: slots_by_host, shortfall: missing } = assign_slots(&ranking.eligible, request, slots);
-    if let Some(failure) = shortfall_error(&slots_by_host, missing, request) {
+    let SlotAssignment { hosts: slots_by_host, shortfall: missing_count } =
+        assign_slots(&ranking.eligible, request, slots);
+    if let Some(failure) = shortfall_error(&slots_by_host, missing_count, request) {
         if query.is_strict() {
             return Err(failure);
         }
@@ -99,7 +100,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         None
     };
     let text = hostfile::format_hostfile(&output_slots, &host_entries, format);
-    if to_stdout {
+    if writes_to_stdout {
         console.print(&text)?;
     } else {
         atomic_file::replace(path, &text).map_err(|error| write_failure(path, &error))?;
@@ -191,12 +192,12 @@ fn warn_if_slots_are_hyperthreads(
 }
 
 fn resolve_format(args: &MpigenArgs, settings: &LoadedSettings) -> Result<HostfileFormat, Failure> {
-    let from_settings = || settings.files.mpigen.format.as_deref().map(str::parse).transpose();
+    let parse_configured_format = || settings.files.mpigen.format.as_deref().map(str::parse).transpose();
     match args.format {
         Some(format) => Ok(format),
-        None => from_settings().map(Option::unwrap_or_default).map_err(|error| {
-            let configured = settings.files.mpigen.format.as_deref().unwrap_or_default();
-            let message = format!("[mpigen] format: '{}' is {error}", configured.escape_debug());
+        None => parse_configured_format().map(Option::unwrap_or_default).map_err(|error| {
+            let configured_format = settings.files.mpigen.format.as_deref().unwrap_or_default();
+            let message = format!("[mpigen] format: '{}' is {error}", configured_format.escape_debug());
             Failure::new(Exit::Usage, message, "fix that line in peermon.toml, or give --format")
         }),
     }
@@ -326,15 +327,15 @@ fn list_names(hosts: &[&HostView]) -> String {
     names.join(", ") + &suffix
 }
 
-fn shortfall_error(slots_by_host: &[HostSlots<'_>], missing: u32, request: SlotRequest) -> Option<Failure> {
+fn shortfall_error(slots_by_host: &[HostSlots<'_>], missing_count: u32, request: SlotRequest) -> Option<Failure> {
     let (available, requested, unit) = match request {
         SlotRequest::Hosts(count) => (slots_by_host.len() as u64, count as u64, "hosts"),
         SlotRequest::Cpus(count) | SlotRequest::CpusExactly(count) => {
-            (u64::from(count - missing), u64::from(count), "CPUs")
+            (u64::from(count - missing_count), u64::from(count), "CPUs")
         }
     };
     let message = format!("only {available} of {requested} {unit} are available");
-    (missing > 0).then(|| Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"))
+    (missing_count > 0).then(|| Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"))
 }
 
 fn write_failure(path: &Path, error: &io::Error) -> Failure {

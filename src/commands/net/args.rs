@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::commands::help;
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::config::ssh_hosts::{self, SshHost};
 use crate::config::values::{Count, Port};
 use crate::model::parse::hostlist::HostList;
@@ -77,7 +77,7 @@ pub struct UpArgs {
     pub client_port: Option<Port>,
     /// Let these users and @groups use the network, separated by commas [default: the saved list]
     #[arg(long, value_name = "USERS", value_delimiter = ',')]
-    pub share: Vec<Colleagues>,
+    pub share: Vec<UserOrGroup>,
     /// Stop sharing the network
     #[arg(long, conflicts_with = "share")]
     pub no_share: bool,

@@ -78,7 +78,7 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
             (true, is_match) => is_match.map(|is_match| if is_match { Exit::Success } else { Exit::NoEligibleHost }),
             (false, is_match) => is_match
                 .map(|is_match| if is_match { Exit::Success } else { Exit::Failed })
-                .map_err(Failure::with_general_failure_exit_code),
+                .map_err(Failure::with_generic_exit_code),
         };
     }
     if let Some(time_arg) = &args.at {
@@ -94,34 +94,29 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         let format = status::StatusFormat::from_args(&args, console)?;
         Box::new(move || status::fetch_status(&settings, &daemon, format))
     } else {
-        let mut listing = HostListPrinter::new(&args, console)?;
-        let reply_after_waiting = Cell::new(None);
+        let mut printer = HostListPrinter::new(&args, console)?;
+        let prefetched_reply = Cell::new(None);
         if args.wait.is_some() {
             let mut gpu_requester = ReservationRequester::new(
                 args.choose.gpu.as_ref(),
                 to_wait_limit(args.wait),
                 ReservationPurpose::Listing,
             );
-            let host_count = listing.count.unwrap_or(1);
-            reply_after_waiting.set(Some(gpu_requester.wait_for_hosts(
-                &mut listing.query,
-                host_count,
-                |_| 0,
-                console,
-            )?));
+            let host_count = printer.count.unwrap_or(1);
+            prefetched_reply.set(Some(gpu_requester.wait_for_hosts(&mut printer.query, host_count, |_| 0, console)?));
         }
         // Reminders are only for interactive use.
         let is_interactive = interval.is_none() && console.is_stderr_terminal();
         Box::new(move || {
-            let mut reply = reply_after_waiting.take().map_or_else(|| listing.query.fetch_host_table(), Ok)?;
-            let environment = &listing.query.settings.environment;
+            let mut reply = prefetched_reply.take().map_or_else(|| printer.query.fetch_host_table(), Ok)?;
+            let environment = &printer.query.settings.environment;
             reply.warnings.extend(
                 is_interactive.then(|| reminder::missing_cluster_key_warning(&mut reply.client, environment)).flatten(),
             );
             let old_version_warning =
                 is_interactive.then(|| reminder::old_version_hosts_warning(&reply.table.hosts, environment)).flatten();
             reply.warnings.extend(old_version_warning);
-            Ok(listing.render(reply))
+            Ok(printer.render(reply))
         })
     };
     match (interval, &args.write) {

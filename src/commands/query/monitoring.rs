@@ -52,8 +52,8 @@ fn evaluate_cluster_health(
         let state = MonitoringState::Critical;
         return Ok((state, format_status_line(format, state, "this host has lost contact with all peers", None)));
     }
-    let alive = table.hosts.iter().filter(|host| host.state.is_available()).count();
-    let mut missing: BTreeSet<String> = table
+    let alive_count = table.hosts.iter().filter(|host| host.state.is_available()).count();
+    let mut down_host_names: BTreeSet<String> = table
         .hosts
         .iter()
         .filter(|host| matches!(host.state, HostState::Suspect | HostState::Dead))
@@ -64,17 +64,17 @@ fn evaluate_cluster_health(
     let is_dead = |host: &&HostHistory| {
         host.state == "dead" && !table.hosts.iter().any(|row| row.name == host.name && row.state.is_available())
     };
-    missing.extend(history_hosts.iter().filter(is_dead).map(|host| host.name.to_string()));
-    let missing: Vec<&str> = missing.iter().map(String::as_str).collect();
-    let known_count = alive + missing.len();
+    down_host_names.extend(history_hosts.iter().filter(is_dead).map(|host| host.name.to_string()));
+    let down_host_names: Vec<&str> = down_host_names.iter().map(String::as_str).collect();
+    let known_count = alive_count + down_host_names.len();
     let required = args.choose.min.or(args.num);
     let hosts = if query.has_constraints() || required.is_some() {
         let required = required.map_or(1, |Count(required)| required as usize);
         HostCountCheck::for_availability(query.rank(&table).eligible.len(), known_count, required)
     } else if let Some(max_down) = args.max_down {
-        HostCountCheck::for_max_down(alive, known_count, max_down)
+        HostCountCheck::for_down_host_limit(alive_count, known_count, max_down)
     } else {
-        HostCountCheck::for_liveness(alive, known_count)
+        HostCountCheck::for_liveness(alive_count, known_count)
     };
     let mut problems: Vec<_> = table
         .hosts
@@ -83,7 +83,7 @@ fn evaluate_cluster_health(
         .collect();
     problems.sort_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
     let mut state = hosts.state();
-    if args.max_down.is_some_and(|max_down| missing.len() > max_down) {
+    if args.max_down.is_some_and(|max_down| down_host_names.len() > max_down) {
         state = state.max(MonitoringState::Warning);
     }
     if args.checks {
@@ -93,5 +93,5 @@ fn evaluate_cluster_health(
         });
         state = problem_states.fold(state, MonitoringState::max);
     }
-    Ok((state, hosts.format_line(format, state, &missing, &problems)))
+    Ok((state, hosts.format_line(format, state, &down_host_names, &problems)))
 }

@@ -50,9 +50,9 @@ pub(crate) fn fetch_status(
         StatusFormat::Json => render::json::status(&status),
         StatusFormat::Text(style) => {
             add_down_hosts_from_history(settings, daemon, &mut status.hosts);
-            let explain = |reason: &str| RejectReason::from_name(reason).map(RejectReason::explanation);
+            let explain_rejection = |reason: &str| RejectReason::from_name(reason).map(RejectReason::explanation);
             let key_instructions = key_setup_instructions(client.daemon(), status.pid, &settings.environment);
-            render::status::status(&status, &key_instructions, explain, style)
+            render::status::status(&status, &key_instructions, explain_rejection, style)
         }
     };
     Ok(RenderedOutput { text, explanation: String::new(), warnings, incomplete_result_error: None })
@@ -75,7 +75,7 @@ fn add_down_hosts_from_history(settings: &LoadedSettings, daemon: &DaemonSelecto
 
 /// Builds the commands that add a cluster key, which differ between system and user daemons.
 fn key_setup_instructions(daemon: &DaemonEndpoint, pid: u32, environment: &Environment) -> KeySetupCommands {
-    let (realm, reload_command) = match daemon {
+    let (daemon_scope, reload_command) = match daemon {
         DaemonEndpoint::Unix(path) if !path.starts_with("/run/peermon") => {
             (DaemonScope::User, format!("kill -HUP {pid}"))
         }
@@ -84,7 +84,7 @@ fn key_setup_instructions(daemon: &DaemonEndpoint, pid: u32, environment: &Envir
             (DaemonScope::System, reload.unwrap_or_else(|| format!("kill -HUP {pid}")))
         }
     };
-    let paths = DaemonPaths::for_scope(realm, environment);
+    let paths = DaemonPaths::for_scope(daemon_scope, environment);
     let key = paths.as_ref().map_or(Path::new("~/.config/peermon/gossip.key"), |paths| &paths.key);
     KeySetupCommands { generate_key: format!("peermon keygen {}", key.display()), reload_daemon: reload_command }
 }

@@ -10,7 +10,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::args::Command;
 use crate::commands::invocation::Invocation;
-use crate::launch::job::caller::foreground::{self, Attached, JobRankMode};
+use crate::launch::job::caller::foreground::{self, JobRankMode, NoopLaunchObserver};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::signals::SignalRelay;
 use crate::launch::job::caller::status::io_failure;
@@ -32,8 +32,8 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let (mut plan, launcher) = prepare_run(args, console)?;
     if args.detach {
-        let reserver = build_requester(args, &plan, wait_limit(args));
-        return submit::submit(plan, launcher, reserver, wait_limit(args), args.log.as_deref());
+        let requester = build_requester(args, &plan, wait_limit(args));
+        return submit::submit(plan, launcher, requester, wait_limit(args), args.log.as_deref());
     }
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
@@ -47,9 +47,9 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
             console.warn("-t: the job gets no terminal, because standard input is not one");
         }
     }
-    let reserver = build_requester(args, &plan, wait_limit(args));
+    let requester = build_requester(args, &plan, wait_limit(args));
     let signals = install_signal_relay(&plan)?;
-    let status = foreground::run(&plan, rank_mode(args), launcher, reserver, &signals, &Attached)?;
+    let status = foreground::run(&plan, rank_mode(args), launcher, requester, &signals, &NoopLaunchObserver)?;
     Ok(signals.print_error_and_get_exit_code(status, console))
 }
 
@@ -60,10 +60,10 @@ pub(super) fn launch_detached() -> io::Result<()> {
     let result = parse_saved_arguments(&detached.submission.arguments).and_then(|args| {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
-        detached.adapt(&mut plan);
-        let reserver = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args))).already_accepted();
+        detached.apply_submission_to_plan(&mut plan);
+        let requester = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args))).into_resumed();
         signals = install_signal_relay(&plan)?;
-        foreground::run(&plan, rank_mode(&args), launcher, reserver, &signals, &*detached)
+        foreground::run(&plan, rank_mode(&args), launcher, requester, &signals, &*detached)
     });
     let status = detached.finish(result, signals.first_received_signal(), &console);
     process::exit(signals.print_error_and_get_exit_code(status, &console))

@@ -15,7 +15,7 @@ use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::frames::{self, JobRole, JobSpec};
 use crate::launch::launcher::Launcher;
-use crate::launch::reserve::request_shape;
+use crate::launch::reserve::request_constraints_hash;
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::reuse::ConnectionReuse;
@@ -47,7 +47,7 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     let (mut plan, mut launcher) = prepare_job(&args.job, args.lost_after, launch_mode, console)?;
     // Reservations spread the jobs that ask for GPUs or CPUs.
     let Resources { gpus, cpus, .. } = plan.request.resources;
-    launcher.spreads_bursts = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
+    launcher.should_spread_bursts = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
     // A forwarded port would outlive the job.
     launcher.reuse.take_if(|_| !args.forwards.is_empty());
     plan.spec.nice = args.nice;
@@ -68,7 +68,7 @@ pub(crate) fn prepare_job<'a>(
     launch_mode: JobLaunchMode,
     console: &'a Console,
 ) -> Result<(JobPlan, Launcher<'a>), Failure> {
-    environment::hide_values_from_argv(&args.env, args.command.len())
+    environment::reexec_without_env_values(&args.env, args.command.len())
         .map_err(io_failure("hide the values of --env"))?;
     if lost_after < MIN_HOST_LOST_TIMEOUT {
         return Err(Failure::new(
@@ -77,7 +77,7 @@ pub(crate) fn prepare_job<'a>(
             "",
         ));
     }
-    reject_value_after_cpu_or_mem(args)?;
+    reject_ranking_flag_value(args)?;
     let context =
         CallerEnvironment::capture(&args.env, matches!(launch_mode, JobLaunchMode::Ranks(_))).map_err(|name| {
             Failure::new(
@@ -89,8 +89,8 @@ pub(crate) fn prepare_job<'a>(
     let directory =
         environment::working_directory(args.chdir.as_deref()).map_err(io_failure("find the current directory"))?;
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let is_concurrent = !matches!(launch_mode, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
-    if is_concurrent {
+    let uses_concurrent_logins = !matches!(launch_mode, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
+    if uses_concurrent_logins {
         // Each login needs three descriptors. If this fails, starting ssh reports the limit.
         let _ = getrlimit(Resource::RLIMIT_NOFILE)
             .and_then(|(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, soft.max(OPEN_FILES_LIMIT).min(hard), hard));
@@ -119,10 +119,10 @@ pub(crate) fn prepare_job<'a>(
         daemon: query.daemon.clone(),
         gpus_by_uuid: args.gpu_uuid,
         port_forwards: Vec::new(),
-        has_concurrent_logins: is_concurrent,
-        is_output_live: console.is_terminal(),
+        has_concurrent_logins: uses_concurrent_logins,
+        needs_unbuffered_output: console.is_terminal(),
         prints_host_name: false,
-        has_warned_of_minimal_env: AtomicBool::new(false),
+        has_shown_minimal_env_notice: AtomicBool::new(false),
         console: console.clone(),
     };
     let JobArgs { login, options, config, .. } = args.clone();
@@ -152,7 +152,7 @@ fn build_request(args: &JobArgs, launch_mode: JobLaunchMode, query: &HostQuery) 
         hosts,
         time_limit_seconds: None,
         age_seconds: 0,
-        shape: request_shape(query, resources, hosts),
+        shape: request_constraints_hash(query, resources, hosts),
     }
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn exit_timeout_after_signal(plan: &JobPlan) -> Duration {
 }
 
 /// `--mem` and `--cpu` choose a ranking and take no value, so the number in `--mem 8G` would become the command.
-fn reject_value_after_cpu_or_mem(args: &JobArgs) -> Result<(), Failure> {
+fn reject_ranking_flag_value(args: &JobArgs) -> Result<(), Failure> {
     let Some(value) = args.command.first().and_then(|word| word.to_str()).filter(|word| size::bytes(word).is_ok())
     else {
         return Ok(());

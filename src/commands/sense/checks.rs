@@ -90,10 +90,10 @@ impl HealthChecks {
             }
         }
         let due_checks = self.checks.iter_mut().filter(|check| check.next_run <= clock::now());
-        let finished: Vec<_> = due_checks.map(|check| (check.run(machine, reporter), check)).collect();
+        let finished_checks: Vec<_> = due_checks.map(|check| (check.run(machine, reporter), check)).collect();
         // Counting from one instant lets checks with the same interval share a wake-up and a report.
         let now = clock::now();
-        for (interval, check) in finished {
+        for (interval, check) in finished_checks {
             check.next_run = now.after(interval);
         }
         self.checks.iter().map(|check| check.next_run).min()
@@ -101,8 +101,8 @@ impl HealthChecks {
 
     /// Adds the confirmed problems to `facts`.
     pub fn add_problems_to_facts(&mut self, facts: &mut HostFacts) {
-        let confirmed = self.checks.iter().filter(|check| check.runs_at_same_level >= RUNS_TO_CONFIRM_PROBLEM);
-        let problems = confirmed.filter_map(|check| Some((check.problem.as_ref()?, check.source.name())));
+        let confirmed_checks = self.checks.iter().filter(|check| check.runs_at_same_level >= RUNS_TO_CONFIRM_PROBLEM);
+        let problems = confirmed_checks.filter_map(|check| Some((check.problem.as_ref()?, check.source.name())));
         let mut results: Vec<_> =
             problems.map(|((level, message), name)| HealthCheckResult::new(*level, &name, message)).collect();
         results.sort_by_key(|result| result.level);

@@ -18,7 +18,7 @@ use nix::unistd::Pid;
 use super::{FactReporter, log};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::client::notifications::on_sample_request;
+use crate::client::notifications::spawn_sample_request_listener;
 use crate::config::sense::Sense;
 use crate::daemon::EXIT_ON_STDIN_EOF_VAR;
 use crate::facts::{DriverFault, GpuState, Gpus, HostFacts};
@@ -45,7 +45,7 @@ const READING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The additional time for each NVIDIA card. Without nvidia-persistenced, initialising one takes up to 3 s, and a
 /// reading through `nvidia-smi` does so three times.
-const TIMEOUT_PER_CARD: Duration = Duration::from_secs(9);
+const TIMEOUT_PER_GPU: Duration = Duration::from_secs(9);
 
 /// The bounds of the exponential backoff after a reader has failed.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(60);
@@ -67,18 +67,21 @@ pub(super) fn run_reader_loop(
     let (sender, requests) = channel::unbounded();
     let request_sender = sender.clone();
     thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| request_sender.send(())));
-    let mut idle = IdleTimer { last_active: (!exit_if_idle).then(clock::now) };
-    let mut is_requested = false;
+    let mut idle_timer = IdleTimer { last_active: (!exit_if_idle).then(clock::now) };
+    let mut is_reading_requested = false;
     let mut reader = GpuReader::default();
     loop {
         let gpus = reader.read_all(machine, free_thresholds, settings.gpu_integrated.unwrap_or(false));
         console.print(&(serde_json::to_string(&gpus).expect("plain data serialises") + "\n"))?;
-        if idle.has_expired(clock::now(), is_requested || gpus.list.iter().any(|gpu| gpu.state() == GpuState::Busy)) {
+        if idle_timer.has_expired(
+            clock::now(),
+            is_reading_requested || gpus.list.iter().any(|gpu| gpu.state() == GpuState::Busy),
+        ) {
             return Ok(Exit::Success);
         }
-        let finished = clock::now();
-        is_requested = requests.recv_timeout(ACTIVE_READING_INTERVAL).is_ok();
-        thread::sleep(MIN_READING_INTERVAL.saturating_sub(clock::now().since(finished)));
+        let finished_at = clock::now();
+        is_reading_requested = requests.recv_timeout(ACTIVE_READING_INTERVAL).is_ok();
+        thread::sleep(MIN_READING_INTERVAL.saturating_sub(clock::now().since(finished_at)));
         requests.try_iter().for_each(drop);
     }
 }
@@ -103,8 +106,8 @@ pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, rep
     let has_gpus = if use_integrated { gpu::has_any_gpu } else { gpu::has_discrete_gpu };
     let (sender, events) = channel::unbounded();
     let request_sender = sender.clone();
-    on_sample_request(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {
-        drop(request_sender.send(SupervisorEvent::Request))
+    spawn_sample_request_listener(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {
+        drop(request_sender.send(SupervisorEvent::ReadingRequested))
     });
     let mut supervisor = GpuReaderSupervisor {
         machine,
@@ -134,10 +137,10 @@ pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, rep
 
 enum SupervisorEvent {
     /// The daemon wants a fresh reading.
-    Request,
+    ReadingRequested,
     Reading(Gpus),
     /// The reader closed its output.
-    Closed,
+    ReaderOutputClosed,
 }
 
 enum ReaderExit {
@@ -161,32 +164,33 @@ impl GpuReaderSupervisor<'_> {
     fn run_reader(&mut self, exit_if_idle: bool) -> io::Result<ReaderExit> {
         let mut reader = self.start_reader(exit_if_idle)?;
         let mut input = reader.stdin.take().expect("stdin is piped");
-        let card_count = u8::try_from(gpu::nvidia_card_count(self.machine)).unwrap_or(u8::MAX);
-        let timeout = ACTIVE_READING_INTERVAL + READING_TIMEOUT + TIMEOUT_PER_CARD * u32::from(card_count);
-        let (mut last_reading_at, mut was_requested, mut is_forwarded) = (clock::now(), false, false);
+        let gpu_count = u8::try_from(gpu::nvidia_card_count(self.machine)).unwrap_or(u8::MAX);
+        let timeout = ACTIVE_READING_INTERVAL + READING_TIMEOUT + TIMEOUT_PER_GPU * u32::from(gpu_count);
+        let (mut last_reading_at, mut was_requested, mut is_request_forwarded) = (clock::now(), false, false);
         loop {
             let remaining = timeout.checked_sub(clock::now().since(last_reading_at));
             match remaining.and_then(|remaining| self.events.recv_timeout(remaining).ok()) {
-                Some(SupervisorEvent::Request) => {
-                    // If the write fails, the reader is exiting and `Closed` follows.
+                Some(SupervisorEvent::ReadingRequested) => {
+                    // If the write fails, the reader is exiting and `ReaderOutputClosed` follows.
                     let _ = input.write_all(b"\n");
-                    is_forwarded = true;
+                    is_request_forwarded = true;
                 }
                 Some(SupervisorEvent::Reading(gpus)) => {
                     let had_processes = self.last_gpus.list.iter().any(|gpu| !gpu.compute_pids.is_empty());
-                    self.last_gpus = self.known_gpus.complete_from_previous_reading(self.machine, gpus);
+                    self.last_gpus = self.known_gpus.fill_in_missing_cards(self.machine, gpus);
                     self.report_gpus(&self.last_gpus);
                     let processes = gpu::compute_processes(self.machine, &self.last_gpus);
                     if had_processes || !processes.is_empty() {
                         self.reporter.submit_gpu_processes(processes);
                     }
                     // This reading may have begun before the request, so only the next one certainly answers it.
-                    (last_reading_at, was_requested, is_forwarded) = (clock::now(), is_forwarded, false);
+                    (last_reading_at, was_requested, is_request_forwarded) =
+                        (clock::now(), is_request_forwarded, false);
                 }
-                Some(SupervisorEvent::Closed) => {
+                Some(SupervisorEvent::ReaderOutputClosed) => {
                     return match reader.wait()? {
                         status if !status.success() => Err(io::Error::other(format!("the reader failed ({status})"))),
-                        _ if was_requested || is_forwarded => Ok(ReaderExit::RequestPending),
+                        _ if was_requested || is_request_forwarded => Ok(ReaderExit::RequestPending),
                         _ => Ok(ReaderExit::Idle),
                     };
                 }
@@ -209,7 +213,7 @@ impl GpuReaderSupervisor<'_> {
             let readings = output.lines().map_while(Result::ok).filter_map(|line| serde_json::from_str(&line).ok());
             readings
                 .map(SupervisorEvent::Reading)
-                .chain([SupervisorEvent::Closed])
+                .chain([SupervisorEvent::ReaderOutputClosed])
                 .try_for_each(|event| sender.send(event))
         });
         Ok(reader)
@@ -236,7 +240,7 @@ impl GpuReaderSupervisor<'_> {
     fn report_gpus(&self, gpus: &Gpus) {
         let mut facts = HostFacts::default();
         gpus.add_to_facts(&mut facts);
-        GpuId::add_to_reading(&gpu::gpu_ids(self.machine, &gpus.list), &mut facts.report_facts);
+        GpuId::add_to_sensor_facts(&gpu::gpu_ids(self.machine, &gpus.list), &mut facts.report_facts);
         self.reporter.send_facts(&facts);
     }
 }
@@ -248,9 +252,9 @@ mod tests {
     /// The second at which the reader exits if the GPUs are active until second `active_until`.
     fn seconds_until_reader_exits(active_until: u64, exit_if_idle: bool) -> u64 {
         let start = Timestamp::from_micros(1);
-        let mut idle = IdleTimer { last_active: (!exit_if_idle).then_some(start) };
+        let mut idle_timer = IdleTimer { last_active: (!exit_if_idle).then_some(start) };
         let has_expired =
-            |second: &u64| idle.has_expired(start.after(Duration::from_secs(*second)), *second < active_until);
+            |second: &u64| idle_timer.has_expired(start.after(Duration::from_secs(*second)), *second < active_until);
         (0..10_000).step_by(5).find(has_expired).unwrap()
     }
 

@@ -84,7 +84,7 @@ impl FactReporter {
     fn submit_gpu_processes(&self, processes: Vec<GpuProcess>) {
         let result = Client::connect(&self.daemon, &self.settings.environment)
             .and_then(|mut client| client.submit_gpu_processes(processes));
-        if let Some(error) = result.err().filter(|error| !error.is_from_older_daemon()) {
+        if let Some(error) = result.err().filter(|error| !error.is_unsupported_request()) {
             log(error);
         }
     }

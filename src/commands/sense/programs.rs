@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::FactReporter;
 use super::checks::HealthChecks;
-use crate::facts::{CustomFact, HostFacts, add_custom_error, add_custom_facts};
+use crate::facts::{CustomFact, HostFacts, add_custom_facts, add_fact_program_error};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::process::privileges;
@@ -26,7 +26,7 @@ const MAX_PROBLEMS_PER_PROGRAM: usize = 8;
 #[derive(Debug, Default)]
 struct ProgramState {
     next_run: Timestamp,
-    failures: u32,
+    consecutive_failures: u32,
     facts: Vec<CustomFact>,
     /// What went wrong in the last run.
     problems: Vec<String>,
@@ -43,10 +43,10 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
             programs.entry(path).or_default();
         }
         let due_programs = programs.iter_mut().filter(|(_, state)| state.next_run <= clock::now());
-        let finished: Vec<_> = due_programs.map(|(path, state)| (state.run(path), state)).collect();
+        let finished_programs: Vec<_> = due_programs.map(|(path, state)| (state.run(path), state)).collect();
         // Counting from one instant lets programs with the same interval share a wake-up and a report.
         let now = clock::now();
-        for (interval, state) in finished {
+        for (interval, state) in finished_programs {
             state.next_run = now.after(interval);
         }
         let next_check = checks.run(machine, reporter);
@@ -59,7 +59,7 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
             return;
         }
         // Sent even when empty, so that there is always a message that clears earlier errors and failed checks.
-        add_custom_error(logged_problems.first().map_or("", String::as_str), &mut facts);
+        add_fact_program_error(logged_problems.first().map_or("", String::as_str), &mut facts);
         checks.add_problems_to_facts(&mut facts);
         reporter.send_facts(&facts);
         if once {
@@ -80,12 +80,14 @@ impl ProgramState {
             program.as_ref().map_or((SCAN_INTERVAL, None), |program| (program.interval, program.warning.clone()));
         let errors = match program.and_then(|program| program.run()) {
             Ok(output) => {
-                (self.facts, self.failures) = (output.facts, 0);
+                (self.facts, self.consecutive_failures) = (output.facts, 0);
                 output.errors
             }
             Err(error) => {
-                self.failures += 1;
-                if self.failures >= MAX_CONSECUTIVE_FAILURES || matches!(error, ProgramError::Writable(_)) {
+                self.consecutive_failures += 1;
+                if self.consecutive_failures >= MAX_CONSECUTIVE_FAILURES
+                    || matches!(error, ProgramError::WritableByOthers(_))
+                {
                     self.facts.iter_mut().for_each(|fact| fact.value = None);
                 }
                 vec![error]
@@ -110,9 +112,9 @@ fn merge_program_facts(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts
         }
     }
     let mut facts = HostFacts::default();
-    let published = add_custom_facts(&custom_facts, &mut facts);
-    for (fact, name) in custom_facts.iter().zip(sources).skip(published).take(MAX_PROBLEMS_PER_PROGRAM) {
-        problems.push(format!("{name}: '{}' is dropped: only the first {published} facts fit", fact.key));
+    let published_count = add_custom_facts(&custom_facts, &mut facts);
+    for (fact, name) in custom_facts.iter().zip(sources).skip(published_count).take(MAX_PROBLEMS_PER_PROGRAM) {
+        problems.push(format!("{name}: '{}' is dropped: only the first {published_count} facts fit", fact.key));
     }
     (facts, problems)
 }

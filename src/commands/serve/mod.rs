@@ -33,7 +33,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
     let access = AccessPolicy::new(allowed_networks(args)?, &args.name);
     let rooms = args.seats.as_deref().map(|path| read_room_layouts(path, console)).transpose()?.unwrap_or_default();
-    let http = bind(&args.listen, "--listen", args)?;
+    let http_listener = bind(&args.listen, "--listen", args)?;
     let haproxy_listener =
         args.haproxy_agent.map(|address| bind(&ListenAddress::Tcp(address), "--haproxy-agent", args)).transpose()?;
     if args.seats.is_some() && rooms.is_empty() {
@@ -43,7 +43,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
 
     let to_failure =
         |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot start the web server: {error}"), "");
-    match &http {
+    match &http_listener {
         Listener::Tcp(socket) => {
             console.info(format_args!("listening on http://{}/", socket.local_addr().map_err(to_failure)?))
         }
@@ -52,7 +52,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
     let show_users = args.people || (args.listen.is_local() && !args.no_people);
     let jobs = JobSource::start(query.clone(), show_users).map_err(to_failure)?;
     let web_app = WebApp { source: DataSource::new(query), jobs, show_users, rooms };
-    let Err(error) = server::run(http, haproxy_listener, access, web_app);
+    let Err(error) = server::run(http_listener, haproxy_listener, access, web_app);
     Err(to_failure(error))
 }
 
@@ -68,23 +68,23 @@ fn bind(address: &ListenAddress, option: &str, args: &ServeArgs) -> Result<Liste
 }
 
 fn read_room_layouts(path: &Path, console: &Console) -> Result<Vec<Room>, Failure> {
-    let plan = text_file::read(path).map_err(|error| error.to_string()).and_then(|text| seats::parse(&text));
-    let plan = plan.map_err(|error| {
+    let seat_plan = text_file::read(path).map_err(|error| error.to_string()).and_then(|text| seats::parse(&text));
+    let seat_plan = seat_plan.map_err(|error| {
         Failure::new(Exit::Usage, format_args!("cannot read the seat plan {}: {error}", path.display()), "")
     })?;
-    plan.warnings.iter().for_each(|warning| console.warn(format_args!("{}: {warning}", path.display())));
-    Ok(plan.rooms)
+    seat_plan.warnings.iter().for_each(|warning| console.warn(format_args!("{}: {warning}", path.display())));
+    Ok(seat_plan.rooms)
 }
 
 /// Only warns, because the daemon and the hosts of the plan may start later.
 fn warn_about_startup_problems(query: &HostQuery, rooms: &[Room], args: &ServeArgs, console: &Console) {
     match query.fetch_host_table() {
         Ok(reply) => {
-            let unknown = seats::unknown_host_names(rooms, &reply.table.hosts).join(" ");
-            if !unknown.is_empty() {
+            let unknown_hosts = seats::unknown_host_names(rooms, &reply.table.hosts).join(" ");
+            if !unknown_hosts.is_empty() {
                 console.warn(format_args!(
                     "unknown hosts in the seat plan: {}",
-                    excerpt(&unknown, UNTRUSTED_LINE_CHARS_MAX)
+                    excerpt(&unknown_hosts, UNTRUSTED_LINE_CHARS_MAX)
                 ));
             }
         }

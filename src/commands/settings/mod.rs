@@ -109,8 +109,8 @@ impl SettingsFile {
         let text = edit::set(&self.path, &self.text, name, values).map_err(invalid_file_failure)?;
         if text != self.text {
             self.text = text;
-            let invalid = mpigen_and_dns_setting_errors(&self.parse_and_validate()?);
-            if let Some((_, problem)) = invalid.iter().find(|(other, _)| *other == name.to_string()) {
+            let setting_errors = mpigen_and_dns_setting_errors(&self.parse_and_validate()?);
+            if let Some((_, problem)) = setting_errors.iter().find(|(other, _)| *other == name.to_string()) {
                 return Err(Failure::new(Exit::Usage, format_args!("{name}: {problem}"), ""));
             }
             self.write()?;
@@ -120,8 +120,8 @@ impl SettingsFile {
 
     fn write(&self) -> Result<(), Failure> {
         let is_in_user_dir = self.source.environment.is_in_own_folder(&self.path);
-        let created = if is_in_user_dir { atomic_file::create_parent_dirs(&self.path) } else { Ok(()) };
-        created
+        let create_result = if is_in_user_dir { atomic_file::create_parent_dirs(&self.path) } else { Ok(()) };
+        create_result
             .and_then(|()| atomic_file::replace(&self.path, &self.text))
             .map_err(|error| write_failure(&self.path, &error))
     }

@@ -10,7 +10,7 @@ use super::{append_missing_lines, create_private_network_files};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::new_key_file;
-use crate::commands::join::JoiningDaemonConfig;
+use crate::commands::join::LocalDaemonConfig;
 use crate::commands::keygen;
 use crate::commands::settings::args::SettingsFileArgs;
 use crate::commands::settings::{SettingsFile, write_failure};
@@ -57,13 +57,14 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
         create_private_network_files()?;
     }
     let has_network_options = args.open || args.new_key || args.key_file.is_some() || !args.joins.is_empty();
-    let target = match JoiningDaemonConfig::for_scope(if args.user { DaemonScope::User } else { DaemonScope::System }) {
-        Ok(target) => target,
-        // The installer's later settings check reports the error.
-        Err(_) if args.upgrade && !has_network_options => return Ok(Exit::Success),
-        Err(failure) => return Err(failure),
-    };
-    let mut files = NetworkFiles::open(args, &target)?;
+    let daemon_config =
+        match LocalDaemonConfig::for_scope(if args.user { DaemonScope::User } else { DaemonScope::System }) {
+            Ok(daemon_config) => daemon_config,
+            // The installer's later settings check reports the error.
+            Err(_) if args.upgrade && !has_network_options => return Ok(Exit::Success),
+            Err(failure) => return Err(failure),
+        };
+    let mut files = NetworkFiles::open(args, &daemon_config)?;
     let has_key = fs::symlink_metadata(files.key_path).is_ok();
     let is_keyless_allowed =
         args.upgrade || args.image || files.settings.parse_and_validate()?.gossip.require_key == Some(false);
@@ -82,17 +83,17 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
         }
         KeySource::Invitation => {
             let inviter = seeds[0].parse().map_err(|error| Failure::new(Exit::Usage, error, "use --join HOST"))?;
-            target.join(&inviter, false, console)?;
+            daemon_config.join(&inviter, false, console)?;
             seeds = &seeds[1..];
         }
     }
     if args.key_file.is_some() || args.new_key {
         files.require_key(true)?;
     }
-    append_missing_lines(target.seeds_path(), seeds, || files.mark_restart_needed())?;
+    append_missing_lines(daemon_config.seeds_path(), seeds, || files.mark_restart_needed())?;
     files.grant_key_access()?;
     if fs::symlink_metadata(files.key_path).is_err() && !args.image {
-        console.info(format_args!("this network is open: {}", target.describe_keyless_access()));
+        console.info(format_args!("this network is open: {}", daemon_config.describe_keyless_access()));
     }
     Ok(Exit::Success)
 }
@@ -124,9 +125,9 @@ struct NetworkFiles<'a> {
 }
 
 impl<'a> NetworkFiles<'a> {
-    fn open(args: &'a NetworkArgs, target: &'a JoiningDaemonConfig) -> Result<Self, Failure> {
+    fn open(args: &'a NetworkArgs, daemon_config: &'a LocalDaemonConfig) -> Result<Self, Failure> {
         let settings = SettingsFile::open(&SettingsFileArgs { user: args.user, file: None })?;
-        Ok(Self { args, settings, key_path: target.key_path(), valid_ips_path: target.valid_ips_path() })
+        Ok(Self { args, settings, key_path: daemon_config.key_path(), valid_ips_path: daemon_config.valid_ips_path() })
     }
 
     /// Records that a restart is needed. On a first installation, the directory is missing and no daemon is running.
@@ -167,11 +168,11 @@ impl<'a> NetworkFiles<'a> {
 
     /// Gives group `peermon` read access to a key that root created before the group existed.
     fn grant_key_access(&self) -> Result<(), Failure> {
-        let is_private_to_root =
+        let is_root_only_file =
             |metadata: &fs::Metadata| metadata.is_file() && metadata.uid() == 0 && metadata.mode() & 0o7777 == 0o600;
         if self.args.image
             || self.args.user
-            || !fs::symlink_metadata(self.key_path).is_ok_and(|metadata| is_private_to_root(&metadata))
+            || !fs::symlink_metadata(self.key_path).is_ok_and(|metadata| is_root_only_file(&metadata))
         {
             return Ok(());
         }

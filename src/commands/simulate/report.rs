@@ -14,7 +14,7 @@ pub fn text(results: &[SimulationResults]) -> String {
         age.map_or("-".to_owned(), |age| format!("{age:.1} s ({:.2} T)", age / run.interval_seconds))
     };
     let seconds = |seconds: Option<f64>| seconds.map_or("-".to_owned(), |seconds| format!("{seconds:.1} s"));
-    let crash_detection = |run: &SimulationResults| match run.crash_seconds {
+    let format_crash_detection = |run: &SimulationResults| match run.crash_seconds {
         None if !run.offered.is_empty() => format!("not within {:.0} s", 60.0 + 6.0 * run.interval_seconds),
         other => seconds(other),
     };
@@ -28,7 +28,7 @@ pub fn text(results: &[SimulationResults]) -> String {
         ("age of metrics, mean", &|run| age(run, run.age_mean_seconds)),
         ("age of metrics, 99th percentile", &|run| age(run, run.age_p99_seconds)),
         ("live hosts missing", &|run| format!("{} of {} samples", run.missing, run.looks)),
-        (&crash_label, &crash_detection),
+        (&crash_label, &format_crash_detection),
         ("shutdown detection time", &|run| seconds(run.leave_seconds)),
         ("false suspicions per host per day", &|run| {
             run.wrong_suspicions.map_or("-".to_owned(), |rate| format!("{rate:.2}"))

@@ -15,7 +15,7 @@ use crate::config::values::Count;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::caller::bootstrap;
 use crate::launch::job::find_daemon::DaemonLocator;
-use crate::launch::job::ticket::{ReservationTicket, plain_job};
+use crate::launch::job::ticket::{ReservationTicket, default_held_job};
 use crate::launch::launcher::{Connection, HostSelection, Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
@@ -59,9 +59,9 @@ fn list_best_hosts(args: &SshArgs, query: &HostQuery, console: &Console) -> Resu
     let mut ranking = query.rank(&table);
     exclude_untrusted_host_names(query, &mut ranking, Some(console));
     console.print_stderr(&query.explanation(&ranking, host_naming(args)));
-    let requested = args.num.map(|Count(count)| count as usize);
-    query.check_enough_hosts(&ranking, &table, requested)?;
-    let rows = ranking.best(requested.unwrap_or(1));
+    let requested_count = args.num.map(|Count(count)| count as usize);
+    query.check_enough_hosts(&ranking, &table, requested_count)?;
+    let rows = ranking.best(requested_count.unwrap_or(1));
     let text = if args.verbose {
         table::hosts(&rows, &table::columns(&[], host_naming(args), &table.hosts), console.colour_style())
     } else {
@@ -84,7 +84,7 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
     };
     launcher.max_candidates = args.num;
     launcher.should_probe &= !args.no_probe;
-    launcher.adds_pending_load = !args.no_pending;
+    launcher.should_add_pending_load = !args.no_pending;
     launcher.verbose = args.verbose;
     launcher
 }
@@ -108,9 +108,10 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     let gpu_command_wrapper = grant.and_then(|grant| {
         let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
         let daemon = DaemonLocator::new(host.id, &launcher.query.daemon);
-        let ticket = ReservationTicket::new(daemon, plain_job(gpu_requester.job_id()), Some(grant), args.gpu_uuid);
+        let ticket =
+            ReservationTicket::new(daemon, default_held_job(gpu_requester.job_id()), Some(grant), args.gpu_uuid);
         console.info(format_args!("{}: {devices}", host.name));
-        Some(move |command: &[OsString]| bootstrap::command_holding_reservation(&ticket, &devices, command))
+        Some(move |command: &[OsString]| bootstrap::reserved_gpu_shell_command(&ticket, &devices, command))
     });
     last_host::save_last_host(&launcher.query.settings.environment, &host);
     if args.verbose || console.is_stderr_terminal() {

@@ -27,10 +27,10 @@ const PARALLEL_LOGINS: usize = 8;
 
 /// The result for one host.
 enum LoginCheckResult {
-    Works,
+    Succeeded,
     NeedsForwardedAgent,
     UnknownKey(HostKey),
-    Fails { cause: String, fix: String },
+    OtherFailure { cause: String, fix: String },
 }
 
 pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure> {
@@ -46,7 +46,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     let agent = SshAgentState::detect();
     let check_logins = |hosts: Vec<_>| {
         let outcomes = parallel::map(&hosts, PARALLEL_LOGINS, (console, "logging in"), |host: &&HostView| {
-            check_login(&login, host, agent).unwrap_or_else(|error| LoginCheckResult::Fails {
+            check_login(&login, host, agent).unwrap_or_else(|error| LoginCheckResult::OtherFailure {
                 cause: format!("cannot try the login ({error})"),
                 fix: format!("check that 'ssh {} true' works", host.name),
             })
@@ -68,11 +68,11 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     let names = query.settings.files.ssh.names.as_ref();
     let is_trusted =
         |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
-    let matching = table
+    let matching_hosts = table
         .hosts
         .iter()
         .filter(|host| !host.collector && is_trusted(host) && query.could_become_eligible(host, table));
-    let (mut up, down): (Vec<_>, Vec<_>) = matching.partition(|host| host.state.is_available());
+    let (mut up, down): (Vec<_>, Vec<_>) = matching_hosts.partition(|host| host.state.is_available());
     if !down.is_empty() {
         console.warn(format_args!(
             "skipped hosts that are down: {}",
@@ -93,7 +93,7 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
 fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> io::Result<LoginCheckResult> {
     let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
     let is_forwarded = agent == SshAgentState::Forwarded;
-    let Some(mut messages) = try_login(&ssh, !is_forwarded)? else { return Ok(LoginCheckResult::Works) };
+    let Some(mut messages) = try_login(&ssh, !is_forwarded)? else { return Ok(LoginCheckResult::Succeeded) };
     if is_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
         let Some(with_agent) = try_login(&ssh, true)? else { return Ok(LoginCheckResult::NeedsForwardedAgent) };
         messages = with_agent;
@@ -110,7 +110,7 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
             ),
         },
         LoginError::ChangedHostKey => ("its host key has changed or is revoked".to_owned(), hint),
-        LoginError::Denied if agent != SshAgentState::Gone => {
+        LoginError::Denied if agent != SshAgentState::NotListening => {
             let user = ssh.effective_config().user.map_or_else(String::new, |user| format!("{user}@"));
             let fix = format!(
                 "create a key with ssh-keygen and run 'ssh-copy-id {user}{name}'; load a key that has a passphrase with ssh-add"
@@ -120,13 +120,13 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
         LoginError::Network(line) => (line, hint),
         LoginError::Denied | LoginError::Closed | LoginError::Other => (last_line, hint),
     };
-    Ok(LoginCheckResult::Fails { cause, fix })
+    Ok(LoginCheckResult::OtherFailure { cause, fix })
 }
 
 /// Shows the unknown keys, and returns whether it recorded them.
 fn save_unknown_host_keys(
     results: &[(&HostView, LoginCheckResult)],
-    is_confirmed: bool,
+    should_skip_prompt: bool,
     console: &Console,
 ) -> Result<bool, Failure> {
     // If two hosts claim one name, only one key is recorded, and the other host is then reported as changed.
@@ -141,7 +141,7 @@ fn save_unknown_host_keys(
     }
     let lines = keys.iter().map(|(name, (address, key))| format!("  {name} ({address}) {}\n", key.fingerprint));
     console.print(&format!("Unknown host keys:\n{}", lines.collect::<String>()))?;
-    if !is_confirmed && !confirm_saving_host_keys(console) {
+    if !should_skip_prompt && !confirm_saving_host_keys(console) {
         return Ok(false);
     }
     let mut names_by_file: BTreeMap<_, Vec<&str>> = BTreeMap::new();
@@ -168,36 +168,36 @@ fn confirm_saving_host_keys(console: &Console) -> bool {
 }
 
 fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Console) -> Result<Exit, Failure> {
-    let (mut working, mut need_agent, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut working_hosts, mut hosts_needing_agent, mut unknown_key_hosts) = (Vec::new(), Vec::new(), Vec::new());
     for (host, outcome) in results {
         let name = host.name.as_str();
         match outcome {
-            LoginCheckResult::Works => working.push(name),
+            LoginCheckResult::Succeeded => working_hosts.push(name),
             LoginCheckResult::NeedsForwardedAgent => {
-                working.push(name);
-                need_agent.push(name);
+                working_hosts.push(name);
+                hosts_needing_agent.push(name);
             }
-            LoginCheckResult::UnknownKey(_) => unknown.push(name),
-            LoginCheckResult::Fails { cause, fix } => {
+            LoginCheckResult::UnknownKey(_) => unknown_key_hosts.push(name),
+            LoginCheckResult::OtherFailure { cause, fix } => {
                 console.print_failure(&Failure::new(Exit::Failed, format_args!("{name}: {cause}"), fix));
             }
         }
     }
-    if !unknown.is_empty() {
-        let message = format!("{}: the host key is not recorded", fold_host_names(unknown));
+    if !unknown_key_hosts.is_empty() {
+        let message = format!("{}: the host key is not recorded", fold_host_names(unknown_key_hosts));
         console.print_failure(&Failure::new(Exit::Failed, message, "confirm the keys on a terminal, or add --yes"));
     }
-    if !need_agent.is_empty() {
+    if !hosts_needing_agent.is_empty() {
         console.warn(format_args!(
             "logins to {} need your forwarded ssh agent, so jobs that start after you disconnect will fail; \
              create a key on this host with ssh-keygen and install it with ssh-copy-id",
-            fold_host_names(need_agent)
+            fold_host_names(hosts_needing_agent)
         ));
     }
-    let failed_count = results.len() - working.len();
-    let exit = if working.is_empty() { Exit::Failed } else { Exit::Partial };
-    if !working.is_empty() {
-        console.print(&format!("Unattended logins work: {}\n", fold_host_names(working)))?;
+    let failed_count = results.len() - working_hosts.len();
+    let exit = if working_hosts.is_empty() { Exit::Failed } else { Exit::Partial };
+    if !working_hosts.is_empty() {
+        console.print(&format!("Unattended logins work: {}\n", fold_host_names(working_hosts)))?;
     }
     if failed_count == 0 {
         return Ok(Exit::Success);

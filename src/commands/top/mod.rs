@@ -30,7 +30,7 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let mut hosts = query.fetch_and_print_warnings(console)?.table;
     if args.view == View::Gpus {
-        OwnGpus::add_name_or_warn(&query, &mut hosts, console);
+        OwnGpus::add_user_name_or_warn(&query, &mut hosts, console);
     }
     down_hosts::append_expired_hosts(&query, &mut hosts);
     let mut listing = Listing::new(clock::now(), hosts, args.sort, args.view, query.take_filters());

@@ -5,12 +5,12 @@ pub mod args;
 use std::{process, thread};
 
 use super::jobs::select::select;
-use super::jobs::session::Session;
-use super::jobs::watch::{POLL_INTERVAL, Watcher, describe_end, require_record};
+use super::jobs::session::JobSession;
+use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_end, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
-use crate::launch::job::records::{End, Progress};
+use crate::launch::job::records::{End, JobProgress};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -29,17 +29,17 @@ pub fn run(args: &WaitArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let started = clock::now();
-    let session = Session::open(&args.client, console)?;
+    let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
     let ids = select_detached_jobs(&session, &args.jobs)?;
-    let mut watcher = Watcher::new(&session, ids.iter().copied());
+    let mut watcher = JobWatcher::new(&session, ids.iter().copied());
     let mut status = 0;
     for id in ids {
         let end = loop {
             let state = match watcher.progress(id)? {
-                Progress::Ended(_, end) => break end,
-                Progress::Waiting => "has not started",
-                Progress::Started(_) => "has not ended",
+                JobProgress::Ended(_, end) => break end,
+                JobProgress::Waiting => "has not started",
+                JobProgress::Started(_) => "has not ended",
             };
             if let Some(WaitTime(timeout)) = args.timeout
                 && clock::now().since(started) >= timeout
@@ -59,7 +59,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     Ok(status)
 }
 
-fn select_detached_jobs(session: &Session, words: &[String]) -> Result<Vec<JobId>, Failure> {
+fn select_detached_jobs(session: &JobSession, words: &[String]) -> Result<Vec<JobId>, Failure> {
     let snapshot = session.snapshot(true)?;
     let ids = select(session, &snapshot, words, false).into_iter();
     ids.map(|id| Ok(require_record(&snapshot, id?, "exit status")?.id)).collect()
@@ -67,14 +67,14 @@ fn select_detached_jobs(session: &Session, words: &[String]) -> Result<Vec<JobId
 
 /// Only a job that is done gives 0, even if a stopped command exited with 0.
 fn exit_code(end: &End) -> i32 {
-    let own_code = end.exit_code.filter(|code| (1..=255).contains(code));
+    let command_exit_code = end.exit_code.filter(|code| (1..=255).contains(code));
     match end.state {
         JobState::Done => 0,
         JobState::Timeout => EXIT_TIMED_OUT,
-        JobState::Cancelled => own_code.unwrap_or(EXIT_TERMINATED),
+        JobState::Cancelled => command_exit_code.unwrap_or(EXIT_TERMINATED),
         JobState::Lost => EXIT_SSH_FAILED,
         JobState::Failed | JobState::Waiting | JobState::Running | JobState::Stalled => {
-            own_code.unwrap_or(Exit::WrapperFailed as i32)
+            command_exit_code.unwrap_or(Exit::WrapperFailed as i32)
         }
     }
 }
@@ -84,8 +84,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_done_job_exits_with_zero() {
-        for (state, own_code, expected) in [
+    fn exit_code_is_zero_only_for_successful_job() {
+        for (state, command_exit_code, expected) in [
             (JobState::Done, Some(0), 0),
             (JobState::Failed, Some(3), 3),
             (JobState::Failed, Some(256), 125),
@@ -95,7 +95,11 @@ mod tests {
             (JobState::Timeout, Some(0), 124),
             (JobState::Lost, None, 255),
         ] {
-            assert_eq!(exit_code(&End::now(state, own_code, None)), expected, "{state:?}, {own_code:?}");
+            assert_eq!(
+                exit_code(&End::now(state, command_exit_code, None)),
+                expected,
+                "{state:?}, {command_exit_code:?}"
+            );
         }
     }
 }

@@ -34,7 +34,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
     }
     let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
     plan.spec.nice = nice;
-    plan.is_output_live = if json { console.is_stderr_terminal() } else { console.is_terminal() };
+    plan.needs_unbuffered_output = if json { console.is_stderr_terminal() } else { console.is_terminal() };
     let mut gpu_requester =
         ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker)
             .with_job(plan.request.clone());
@@ -46,8 +46,8 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
         worker_count: count,
         plan,
         retire_command: retire,
-        prints_json: json,
-        reads_stdin_commands: control,
+        should_print_json: json,
+        should_read_stdin_commands: control,
     };
     Ok(signals.print_error_and_get_exit_code(workers::run(config, launcher, gpu_requester, &signals, console), console))
 }

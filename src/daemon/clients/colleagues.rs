@@ -17,7 +17,7 @@ use nix::unistd::{Uid, User};
 use socket2::{Domain, Socket, Type};
 
 use super::{ACCEPT_BATCH_SIZE, ACCEPT_RETRY_DELAY};
-use crate::config::sharing::Colleagues;
+use crate::config::sharing::UserOrGroup;
 use crate::daemon::waker::{Waker, WakingSender};
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -26,27 +26,27 @@ use crate::os::net::shared_socket;
 use crate::os::process::privileges;
 
 /// A change of a group's members takes effect after this long.
-const DECISION_LIFETIME: Duration = Duration::from_secs(10);
+const ACCESS_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// Bounds the memory for decisions. An account with subordinate ids can connect as thousands of users.
-const DECISIONS_MAX: usize = 1_024;
+const ACCESS_CACHE_ENTRIES_MAX: usize = 1_024;
 
 /// The client thread's end of the shared socket.
 #[derive(Debug)]
-pub(in crate::daemon) struct ColleagueListener {
+pub(in crate::daemon) struct SharedSocketListener {
     connections: Receiver<(UnixStream, bool)>,
     waker: Arc<Waker>,
 }
 
-impl ColleagueListener {
+impl SharedSocketListener {
     /// Binds the shared socket `path` and starts the thread, which ends with the process.
-    pub fn start(path: &Path, colleagues: Vec<Colleagues>) -> io::Result<Self> {
+    pub fn start(path: &Path, colleagues: Vec<UserOrGroup>) -> io::Result<Self> {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.bind(&shared_socket::address(path)?)?;
         socket.listen(LISTEN_BACKLOG)?;
         let ((sender, connections), waker) = (channel::bounded(ACCEPT_BATCH_SIZE), Arc::new(Waker::new()?));
         let sender = WakingSender { sender, waker: Arc::clone(&waker) };
-        let access = AccessList { colleagues, decisions: BTreeMap::new() };
+        let access = AccessList { colleagues, cached_decisions: BTreeMap::new() };
         thread::Builder::new()
             .name("colleagues".to_owned())
             .spawn(move || accept_loop(&socket.into(), access, &sender))?;
@@ -64,7 +64,7 @@ impl ColleagueListener {
     }
 }
 
-impl AsFd for ColleagueListener {
+impl AsFd for SharedSocketListener {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.waker.as_fd()
     }
@@ -76,17 +76,17 @@ fn accept_loop(listener: &UnixListener, mut access: AccessList, sender: &WakingS
             thread::sleep(ACCEPT_RETRY_DELAY);
             continue;
         };
-        let is_served = getsockopt(&stream, sockopt::PeerCredentials).is_ok_and(|peer| access.allows(peer.uid()));
-        if sender.send((stream, is_served)).is_err() {
+        let is_authorized = getsockopt(&stream, sockopt::PeerCredentials).is_ok_and(|peer| access.allows(peer.uid()));
+        if sender.send((stream, is_authorized)).is_err() {
             return;
         }
     }
 }
 
 struct AccessList {
-    colleagues: Vec<Colleagues>,
+    colleagues: Vec<UserOrGroup>,
     /// When each user was last looked up, and the result.
-    decisions: BTreeMap<u32, (Timestamp, bool)>,
+    cached_decisions: BTreeMap<u32, (Timestamp, bool)>,
 }
 
 impl AccessList {
@@ -94,27 +94,27 @@ impl AccessList {
         if [0, privileges::current_uid()].contains(&uid) {
             return true;
         }
-        let previous = self.decisions.get(&uid).copied();
+        let previous = self.cached_decisions.get(&uid).copied();
         if let Some((decided_at, is_allowed)) = previous
-            && clock::now().since(decided_at) < DECISION_LIFETIME
+            && clock::now().since(decided_at) < ACCESS_CACHE_TTL
         {
             return is_allowed;
         }
         // An outage of the name service must not lock out the holders of running jobs.
-        let is_allowed = self.look_up(uid).unwrap_or(previous.is_some_and(|(_, was_allowed)| was_allowed));
-        if self.decisions.len() >= DECISIONS_MAX {
-            self.decisions.clear();
+        let is_allowed = self.look_up_membership(uid).unwrap_or(previous.is_some_and(|(_, was_allowed)| was_allowed));
+        if self.cached_decisions.len() >= ACCESS_CACHE_ENTRIES_MAX {
+            self.cached_decisions.clear();
         }
-        self.decisions.insert(uid, (clock::now(), is_allowed));
+        self.cached_decisions.insert(uid, (clock::now(), is_allowed));
         is_allowed
     }
 
     /// Fails if no entry includes the user and some entry could not be looked up.
-    fn look_up(&self, uid: u32) -> nix::Result<bool> {
+    fn look_up_membership(&self, uid: u32) -> nix::Result<bool> {
         let Some(user) = User::from_uid(Uid::from_raw(uid))? else { return Ok(false) };
         let mut result = Ok(false);
         for colleagues in &self.colleagues {
-            match colleagues.include(&user) {
+            match colleagues.includes(&user) {
                 Ok(true) => return Ok(true),
                 Ok(false) => {}
                 Err(error) => result = Err(error),

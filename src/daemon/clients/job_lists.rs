@@ -11,7 +11,7 @@ use super::snapshot::CoreThreadBusyError;
 use crate::cluster::job_list::QUERY_TIMEOUT;
 use crate::cluster::job_list::merge::JobListBuilder;
 use crate::daemon::command::CoreCommand;
-use crate::daemon::net::job_list::{CollectedJobs, ListingCall};
+use crate::daemon::net::job_list::{CollectedJobs, JobListingRequest};
 use crate::daemon::waker::WakingSender;
 use crate::model::job::JobList;
 use crate::model::job_list::{JobScope, Viewer};
@@ -22,23 +22,23 @@ use crate::wire::job_list::decode_snapshot;
 use crate::wire::limits::REPLY_MAX;
 
 /// Limits on concurrent listings. Further clients keep polling until there is room.
-const LISTINGS_MAX: usize = 32;
+const CONCURRENT_LISTINGS_MAX: usize = 32;
 const LISTINGS_PER_USER_MAX: usize = 8;
 
 /// A result is dropped if its client has not fetched it within this time.
 const RESULT_LIFETIME: Duration = Duration::from_secs(2);
 
 /// How much longer than a query the core thread may take.
-const CORE_DELAY_MAX: Duration = Duration::from_secs(1);
+const CORE_THREAD_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// A listing's thread, and the receiver of its encoded reply.
-type Listing = (JoinHandle<()>, Receiver<Vec<u8>>);
+type ListingTask = (JoinHandle<()>, Receiver<Vec<u8>>);
 
 /// The listings in progress, by user and the client's ticket.
 #[derive(Debug, Default)]
-pub(super) struct JobListings(BTreeMap<(UserId, u64), Listing>);
+pub(super) struct JobListingTasks(BTreeMap<(UserId, u64), ListingTask>);
 
-impl JobListings {
+impl JobListingTasks {
     /// Starts the listing if it is new, and returns the encoded reply.
     pub fn poll(&mut self, user: UserId, ticket: u64, scope: JobScope, core: &WakingSender<CoreCommand>) -> Vec<u8> {
         self.0.retain(|_, (thread, _)| !thread.is_finished());
@@ -46,13 +46,13 @@ impl JobListings {
         if let Some((_, result)) = self.0.get(&(user, ticket)) {
             return result.try_recv().unwrap_or_else(|_| pending());
         }
-        let own_count = self.0.keys().filter(|(other, _)| *other == user).count();
-        if self.0.len() >= LISTINGS_MAX || own_count >= LISTINGS_PER_USER_MAX {
+        let user_listing_count = self.0.keys().filter(|(other, _)| *other == user).count();
+        if self.0.len() >= CONCURRENT_LISTINGS_MAX || user_listing_count >= LISTINGS_PER_USER_MAX {
             return pending();
         }
         let ((sender, result), core) = (channel::bounded(0), core.clone());
-        let list = move || drop(sender.send_timeout(list_jobs(user, scope, &core), RESULT_LIFETIME));
-        match thread::Builder::new().name("jobs".to_owned()).spawn(list) {
+        let send_job_list = move || drop(sender.send_timeout(list_jobs(user, scope, &core), RESULT_LIFETIME));
+        match thread::Builder::new().name("jobs".to_owned()).spawn(send_job_list) {
             Ok(thread) => {
                 self.0.insert((user, ticket), (thread, result));
                 pending()
@@ -66,8 +66,8 @@ fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) ->
     let name = (scope != JobScope::Public && user != UserId::UNKNOWN).then(|| processes::user_name(user.0));
     let (reply, replies) = channel::bounded(1);
     // The core thread ends only with the process.
-    let _ = core.send(CoreCommand::ListJobs(ListingCall { viewer: Viewer { name, scope }, reply }));
-    let Ok(collected) = replies.recv_timeout(QUERY_TIMEOUT + CORE_DELAY_MAX) else {
+    let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer: Viewer { name, scope }, reply }));
+    let Ok(collected) = replies.recv_timeout(QUERY_TIMEOUT + CORE_THREAD_DELAY_MAX) else {
         return encode_reply(&Reply::Refused(CoreThreadBusyError.to_string()));
     };
     let frame = encode_reply(&Reply::Jobs(Some(Box::new(merge(collected)))));

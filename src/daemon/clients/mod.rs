@@ -23,7 +23,7 @@ use crate::os::clock;
 use crate::os::net::socket_owner;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, encode_reply, request_len};
-use colleagues::ColleagueListener;
+use colleagues::SharedSocketListener;
 use requests::{RequestHandler, SharedReply};
 
 /// Maximum connections, enough for a busy login host. At the limit, the one with the earliest deadline is closed.
@@ -61,7 +61,7 @@ pub(super) enum ClientListener<'a> {
     /// Accessible only to users who may drain this host.
     Admin(&'a UnixListener),
     /// Open to all users of a private daemon's host, of whom only the owner's colleagues are served.
-    Shared(&'a ColleagueListener),
+    Shared(&'a SharedSocketListener),
     Tcp(&'a TcpListener),
     /// Sends the PeerMon 1.1 table on connect, without a request.
     Legacy(&'a TcpListener),
@@ -84,9 +84,9 @@ impl ClientListener<'_> {
                 Ok(Stream::Unix(stream))
             }
             Self::Shared(listener) => {
-                let (stream, is_served) = listener.accept()?;
+                let (stream, is_allowed) = listener.accept()?;
                 stream.set_nonblocking(true)?;
-                Ok(if is_served { Stream::Unix(stream) } else { Stream::Outsider(stream) })
+                Ok(if is_allowed { Stream::Unix(stream) } else { Stream::Unauthorized(stream) })
             }
             Self::Tcp(listener) | Self::Legacy(listener) => {
                 let (stream, _) = listener.accept()?;
@@ -101,7 +101,7 @@ impl ClientListener<'_> {
 enum Stream {
     Unix(std::os::unix::net::UnixStream),
     /// A user of the shared socket whose requests are all refused.
-    Outsider(std::os::unix::net::UnixStream),
+    Unauthorized(std::os::unix::net::UnixStream),
     Tcp(std::net::TcpStream),
 }
 
@@ -109,7 +109,7 @@ impl Stream {
     /// Identifies the client.
     fn client(&self) -> ClientProcess {
         match self {
-            Self::Unix(stream) | Self::Outsider(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
+            Self::Unix(stream) | Self::Unauthorized(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
                 Ok(peer) => ClientProcess { user: UserId(peer.uid()), process: u64::from(peer.pid().unsigned_abs()) },
                 Err(_) => ClientProcess { user: UserId::UNKNOWN, process: 0 },
             },
@@ -125,21 +125,21 @@ impl Stream {
 
     fn fd(&self) -> BorrowedFd<'_> {
         match self {
-            Self::Unix(stream) | Self::Outsider(stream) => stream.as_fd(),
+            Self::Unix(stream) | Self::Unauthorized(stream) => stream.as_fd(),
             Self::Tcp(stream) => stream.as_fd(),
         }
     }
 
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::Unix(stream) | Self::Outsider(stream) => stream.read(bytes),
+            Self::Unix(stream) | Self::Unauthorized(stream) => stream.read(bytes),
             Self::Tcp(stream) => stream.read(bytes),
         }
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Self::Unix(stream) | Self::Outsider(stream) => stream.write(bytes),
+            Self::Unix(stream) | Self::Unauthorized(stream) => stream.write(bytes),
             Self::Tcp(stream) => stream.write(bytes),
         }
     }
@@ -227,7 +227,7 @@ impl Connection {
             Ok(_) => {
                 let client = *self.client.get_or_insert_with(|| self.stream.client());
                 match &self.stream {
-                    Stream::Outsider(_) => Ok(handler.unauthorized_reply(client.user)),
+                    Stream::Unauthorized(_) => Ok(handler.unauthorized_reply(client.user)),
                     Stream::Tcp(_) if !handler.is_authorized(client.user) => {
                         Ok(handler.unauthorized_reply(client.user))
                     }
@@ -269,8 +269,8 @@ fn is_transient_error(error: &io::Error) -> bool {
 
 /// The connection limit for a limit of `files` descriptors.
 pub(super) fn clients_max(file_limit: u64) -> usize {
-    let reserved = (file_limit / 4).clamp(RESERVED_FDS_MIN, RESERVED_FDS_MAX);
-    usize::try_from(file_limit.saturating_sub(reserved)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
+    let reserved_fds = (file_limit / 4).clamp(RESERVED_FDS_MIN, RESERVED_FDS_MAX);
+    usize::try_from(file_limit.saturating_sub(reserved_fds)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
 }
 
 /// Answers clients until `stop` is set.
@@ -279,7 +279,7 @@ pub(super) fn serve(
     stop: &AtomicBool,
     mut handler: RequestHandler,
     max_clients: usize,
-    watchdog_progress_flag: &AtomicBool,
+    watchdog_heartbeat: &AtomicBool,
 ) {
     let mut connections: Vec<Connection> = Vec::new();
     let mut accept_paused_until = Timestamp::default();
@@ -306,7 +306,7 @@ pub(super) fn serve(
             Err(Errno::EINTR) => continue,
             Err(_) => ReadyDescriptors::default(),
         };
-        watchdog_progress_flag.store(true, Ordering::Relaxed);
+        watchdog_heartbeat.store(true, Ordering::Relaxed);
         let now = clock::now();
         let mut index = 0;
         connections.retain_mut(|connection| {
@@ -421,9 +421,9 @@ fn enforce_unsent_bytes_limit(connections: &mut Vec<Connection>) {
 }
 
 fn close_connection_nearest_timeout(connections: &mut Vec<Connection>) {
-    let earliest =
+    let earliest_deadline_index =
         connections.iter().enumerate().min_by_key(|(_, connection)| connection.deadline).map(|(index, _)| index);
-    if let Some(index) = earliest {
+    if let Some(index) = earliest_deadline_index {
         connections.swap_remove(index);
     }
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::job_lists::JobListings;
+use super::job_lists::JobListingTasks;
 use super::row_cache::RowCache;
 use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
 use crate::daemon::command::{CoreCommand, ReservationOperation};
@@ -18,7 +18,7 @@ use crate::daemon::shared::SharedState;
 use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
-use crate::facts::{self, FactSource, fact_kind_if_source_allowed};
+use crate::facts::{self, FactSource, permitted_fact_kind};
 use crate::model::gpu_id::GpuId;
 use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{
@@ -85,7 +85,7 @@ pub(crate) struct RequestHandler {
     /// From the latest GPU sample.
     gpu_processes: Vec<GpuProcess>,
     gpu_ids: Vec<GpuId>,
-    job_listings: JobListings,
+    job_listings: JobListingTasks,
     /// `None` if history is disabled.
     history: Option<HistoryStore>,
     pub(super) reservations: ReservationServiceHandle,
@@ -114,7 +114,7 @@ impl RequestHandler {
             reservation_request_counts: BTreeMap::new(),
             gpu_processes: Vec::new(),
             gpu_ids: Vec::new(),
-            job_listings: JobListings::default(),
+            job_listings: JobListingTasks::default(),
             history,
             reservations,
         }
@@ -154,7 +154,7 @@ impl RequestHandler {
             }
             Request::Status => Reply::Status(Box::new(self.status(now))),
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
-            Request::PlaceOnBest(candidates) => self.place_on_best(now, client, &candidates),
+            Request::PlaceOnBest(candidates) => self.place_on_best_host(now, client, &candidates),
             Request::SubmitFacts(facts) => self.accept_facts(client.user, facts),
             Request::SubmitGpuProcesses(processes) => self.accept_gpu_processes(client.user, processes),
             Request::GpuProcesses => Reply::GpuProcesses(
@@ -255,7 +255,7 @@ impl RequestHandler {
 
     fn record_job_placements(&mut self, now: Timestamp, client: ClientProcess, placements: &[Placement]) -> Reply {
         let snapshot = self.snapshots.current();
-        let placed = placements.iter().filter_map(|placement| {
+        let placed_jobs = placements.iter().filter_map(|placement| {
             let row = snapshot.row(placement.id)?;
             Some(PlacedJobs {
                 id: placement.id,
@@ -264,7 +264,7 @@ impl RequestHandler {
             })
         });
         self.cached_tables_by_user.clear();
-        match self.pending.record_placements(now, client, placed) {
+        match self.pending.record_placements(now, client, placed_jobs) {
             Ok(to_advertise) => {
                 // The send fails only if the process is exiting.
                 let _ = self.core_commands.send(CoreCommand::Placed(to_advertise));
@@ -274,7 +274,12 @@ impl RequestHandler {
         }
     }
 
-    fn place_on_best(&mut self, now: Timestamp, client: ClientProcess, candidates: &[PlacementCandidate]) -> Reply {
+    fn place_on_best_host(
+        &mut self,
+        now: Timestamp,
+        client: ClientProcess,
+        candidates: &[PlacementCandidate],
+    ) -> Reply {
         let snapshot = self.snapshots.current();
         self.rows.update(&snapshot.rows);
         let remote_jobs_by_host = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
@@ -318,19 +323,19 @@ impl RequestHandler {
     /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and
     /// checks.
     fn accept_facts(&mut self, user: UserId, facts: OptionalFacts) -> Reply {
-        let programs_source = [FactSource::Programs]
+        let fact_programs_source = [FactSource::Programs]
             .into_iter()
-            .find(|source| facts.iter().any(|(number, _)| fact_kind_if_source_allowed(*source, number).is_some()));
-        let source = programs_source.unwrap_or(FactSource::Sensor);
+            .find(|source| facts.iter().any(|(number, _)| permitted_fact_kind(*source, number).is_some()));
+        let source = fact_programs_source.unwrap_or(FactSource::Sensor);
         let is_allowed = [self.info.daemon_user, UserId(0)].contains(&user)
-            || programs_source.is_some() && self.info.fact_program_user == Some(user);
+            || fact_programs_source.is_some() && self.info.fact_program_user == Some(user);
         if !is_allowed {
             return Reply::Refused("only this host's own sensors may submit metrics".to_owned());
         }
         // An empty message does not identify its helper.
         if facts.iter().len() > 0 {
             if source == FactSource::Sensor {
-                self.gpu_ids = GpuId::from_reading(&facts);
+                self.gpu_ids = GpuId::from_sensor_facts(&facts);
             }
             // The send fails only if the process is exiting.
             let _ = self.core_commands.send(CoreCommand::ExternalFacts(source, facts));
@@ -355,7 +360,7 @@ impl RequestHandler {
         }
         let drain_record = order.map(DrainRecord::new);
         let write_result = drain::write(&self.info.drain_path, drain_record.as_ref());
-        let _ = self.core_commands.send(CoreCommand::Drained(drain_record));
+        let _ = self.core_commands.send(CoreCommand::DrainChanged(drain_record));
         match write_result {
             Ok(()) => Reply::Ack,
             Err(error) => Reply::Refused(format!("{DRAIN_NOT_SAVED_MESSAGE}: {error}")),
@@ -411,8 +416,14 @@ impl RequestHandler {
             Some(PeerFinding { name: metadata.name.clone(), address: metadata.endpoint.address, reach })
         };
         let to_interval_in_use = |(hundredths, (hosts, example))| IntervalInUse { hundredths, hosts, example };
-        let ConfigFilesInUse { private, settings, seed_file, valid_ips, key, overridden_properties: configured } =
-            ConfigFilesInUse::clone(&snapshot.config_files);
+        let ConfigFilesInUse {
+            private,
+            settings,
+            seed_file,
+            valid_ips,
+            key,
+            overridden_properties: configured_properties,
+        } = ConfigFilesInUse::clone(&snapshot.config_files);
         let seeds = self.shared.seeds().iter().map(|line| diagnose_seed(line, &connectivity_test)).collect();
         Ok(Checkup {
             private,
@@ -427,7 +438,7 @@ impl RequestHandler {
             is_over: connectivity_test.is_over,
             peers: connectivity_test.peers.into_iter().filter_map(diagnose_peer).collect(),
             seeds,
-            given: configured,
+            given: configured_properties,
         })
     }
 }

@@ -29,7 +29,7 @@ pub(crate) enum SnapshotRequest {
     /// Take a snapshot.
     Refresh,
     /// Start a reachability probe and include its results so far.
-    Probe,
+    ConnectivityProbe,
 }
 
 /// The core at one moment.
@@ -54,7 +54,7 @@ pub(crate) struct Snapshot {
     pub network_diagnostics: Option<NetworkDiagnostics>,
 }
 
-/// The results of [`SnapshotRequest::Probe`].
+/// The results of [`SnapshotRequest::ConnectivityProbe`].
 #[derive(Clone, Debug)]
 pub(crate) struct NetworkDiagnostics {
     pub connectivity_test: ConnectivityTest,
@@ -108,7 +108,7 @@ impl SnapshotReader {
 
     /// Starts a reachability probe and returns its results so far.
     pub fn run_connectivity_test(&mut self) -> Result<&Snapshot, CoreThreadBusyError> {
-        self.request_snapshot(SnapshotRequest::Probe)?;
+        self.request_snapshot(SnapshotRequest::ConnectivityProbe)?;
         Ok(&self.latest)
     }
 
@@ -163,7 +163,7 @@ mod tests {
             traffic: TrafficCounters::default(),
             kernel_dropped_datagrams: number,
             config_files: Arc::default(),
-            network_diagnostics: (request == SnapshotRequest::Probe).then(|| NetworkDiagnostics {
+            network_diagnostics: (request == SnapshotRequest::ConnectivityProbe).then(|| NetworkDiagnostics {
                 connectivity_test: ConnectivityTest::default(),
                 gossip_intervals_in_use: BTreeMap::new(),
             }),

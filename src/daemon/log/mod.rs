@@ -36,7 +36,7 @@ pub(super) enum LogStyle {
     /// The time.
     Timestamped,
     /// No prefix, for interactive use.
-    Bare,
+    NoPrefix,
     /// The sd-daemon(3) priority. The journal adds the time.
     Journal,
 }
@@ -60,7 +60,7 @@ impl Log {
         // Fails only if a test starts two daemons in one process; the first subscriber stays.
         let _ = match style {
             LogStyle::Timestamped => subscriber.try_init(),
-            LogStyle::Bare | LogStyle::Journal => subscriber.without_time().try_init(),
+            LogStyle::NoPrefix | LogStyle::Journal => subscriber.without_time().try_init(),
         };
         Ok(log)
     }
@@ -110,7 +110,7 @@ impl<'a> MakeWriter<'a> for Log {
 
     fn make_writer_for(&'a self, meta: &Metadata<'_>) -> LogLine<'a> {
         let prefix = match self.style {
-            LogStyle::Timestamped | LogStyle::Bare => "",
+            LogStyle::Timestamped | LogStyle::NoPrefix => "",
             LogStyle::Journal => journal_priority_prefix(*meta.level()),
         };
         LogLine { queue: &self.queue, prefix }

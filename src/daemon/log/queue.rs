@@ -80,7 +80,7 @@ impl LogQueue {
 
     /// Queues a line, or drops it if the queue is full.
     pub fn push(&self, line: Vec<u8>) {
-        let mut queued = self.0.lock_queued();
+        let mut queued = self.0.lock_queued_lines();
         if queued.bytes + line.len() > QUEUE_BYTES_MAX {
             self.0.dropped.fetch_add(1, Ordering::Relaxed);
             queued.unreported_drops += 1;
@@ -93,7 +93,7 @@ impl LogQueue {
 
     /// Redirects later lines to `file`.
     pub fn redirect_to(&self, file: LogFile) {
-        self.0.lock_queued().items.push_back(LogItem::Redirect(file));
+        self.0.lock_queued_lines().items.push_back(LogItem::Redirect(file));
         self.0.changed.notify_all();
     }
 
@@ -105,18 +105,18 @@ impl LogQueue {
     /// Waits up to `timeout` for the queue to empty.
     pub fn wait_until_written(&self, timeout: Duration) {
         let is_busy = |queued: &mut QueuedLines| queued.is_writing || !queued.items.is_empty();
-        let wait_result = self.0.changed.wait_timeout_while(self.0.lock_queued(), timeout, is_busy);
+        let wait_result = self.0.changed.wait_timeout_while(self.0.lock_queued_lines(), timeout, is_busy);
         drop(wait_result.expect(LOCK_POISONED_MESSAGE));
     }
 }
 
 impl LogQueueState {
-    fn lock_queued(&self) -> MutexGuard<'_, QueuedLines> {
+    fn lock_queued_lines(&self) -> MutexGuard<'_, QueuedLines> {
         self.queued.lock().expect(LOCK_POISONED_MESSAGE)
     }
 
     fn wait_for_item(&self) -> LogItem {
-        let queued = self.changed.wait_while(self.lock_queued(), |queued| queued.items.is_empty());
+        let queued = self.changed.wait_while(self.lock_queued_lines(), |queued| queued.items.is_empty());
         let mut queued = queued.expect(LOCK_POISONED_MESSAGE);
         queued.is_writing = true;
         queued.items.pop_front().expect("the queue is not empty after the wait")
@@ -124,7 +124,7 @@ impl LogQueueState {
 
     /// Completes an item. Returns the number of dropped lines to report now.
     fn record_write_result(&self, item: &LogItem, is_written: bool) -> u64 {
-        let mut queued = self.lock_queued();
+        let mut queued = self.lock_queued_lines();
         queued.is_writing = false;
         if let LogItem::Line(line) = item {
             queued.bytes -= line.len();

@@ -14,16 +14,16 @@ const LINE_PREFIX_LEN: usize = 36;
 pub(crate) struct LogRateLimiter {
     lines: u32,
     bytes: usize,
-    suppressed: u64,
+    suppressed_lines: u64,
 }
 
 impl LogRateLimiter {
     /// Whether a line of this length may be logged. Suppressed lines are counted.
-    pub fn try_log_line(&mut self, line_len: usize) -> bool {
+    pub fn try_admit_line(&mut self, line_len: usize) -> bool {
         let (lines, bytes) = (self.lines + 1, self.bytes + LINE_PREFIX_LEN + line_len);
         // The first line is allowed at any length.
         if lines > LINES_PER_MINUTE_MAX || bytes > BYTES_PER_MINUTE_MAX && self.lines > 0 {
-            self.suppressed += 1;
+            self.suppressed_lines += 1;
             return false;
         }
         (self.lines, self.bytes) = (lines, bytes);
@@ -32,7 +32,7 @@ impl LogRateLimiter {
 
     /// Starts a new minute and returns the number of lines suppressed in the last.
     pub fn reset(&mut self) -> u64 {
-        std::mem::take(self).suppressed
+        std::mem::take(self).suppressed_lines
     }
 }
 
@@ -43,9 +43,9 @@ mod tests {
     #[test]
     fn log_lines_over_20_per_minute_are_suppressed_and_counted() {
         let mut line_limit = LogRateLimiter::default();
-        assert_eq!((0..1_000).filter(|_| line_limit.try_log_line(40)).count(), 20);
+        assert_eq!((0..1_000).filter(|_| line_limit.try_admit_line(40)).count(), 20);
         assert_eq!((line_limit.reset(), line_limit.reset()), (980, 0));
-        assert!(line_limit.try_log_line(40), "a new minute");
+        assert!(line_limit.try_admit_line(40), "a new minute");
     }
 
     #[test]
@@ -55,7 +55,7 @@ mod tests {
         for line_len in [30, 70, 150, 360, 4_000] {
             let mut line_limit = LogRateLimiter::default();
             let simulate_minute = |line_limit: &mut LogRateLimiter| {
-                let logged = (0..10_000).filter(|_| line_limit.try_log_line(line_len)).count();
+                let logged = (0..10_000).filter(|_| line_limit.try_admit_line(line_len)).count();
                 assert!(logged > 0 && line_limit.reset() > 0);
                 logged * (LINE_PREFIX_LEN + line_len) + summary_bytes
             };

@@ -38,9 +38,9 @@ pub enum IdentityError {
     Metadata(#[from] MetadataError),
 }
 
-/// Scan interval while the address is missing or unroutable, and for [`ADDRESS_STABLE_AFTER`] after a change.
+/// Scan interval while the address is missing or unroutable, and for [`ADDRESS_SETTLING_TIME`] after a change.
 const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(250);
-const ADDRESS_STABLE_AFTER: Duration = Duration::from_secs(10);
+const ADDRESS_SETTLING_TIME: Duration = Duration::from_secs(10);
 
 /// If the seed names take longer to resolve, local clients see this host at its only address, provided it has just one.
 const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// before gets three gossip intervals, and at least 5 s.
 const FIRST_REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_REPLY_TIMEOUT_MIN: Duration = Duration::from_secs(5);
-const NO_REPLY_GOSSIP_INTERVALS: u32 = 3;
+const NO_REPLY_TIMEOUT_IN_INTERVALS: u32 = 3;
 
 /// Maximum number of known peers that supplement the seeds when choosing a route.
 pub(crate) const KNOWN_PEERS_MAX: usize = 64;
@@ -77,9 +77,9 @@ pub(crate) struct AddressTracker {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum AdvertisingState {
     /// Not yet, for this reason.
-    Waiting(AdvertiseError),
+    WaitingForAddress(AdvertiseError),
     /// Advertised since this time.
-    Since(Timestamp),
+    AdvertisedSince(Timestamp),
 }
 
 /// Observations of peers that affect the choice of address.
@@ -118,10 +118,10 @@ impl AddressTracker {
             name,
             endpoint: Endpoint { address: NO_ADDRESS, port, salt: 0 },
             extra_addresses: Vec::new(),
-            encoded_metadata: configured_facts(settings.labels.clone()),
+            encoded_metadata: encode_configured_metadata(settings.labels.clone()),
             key_ids,
         };
-        let state = AdvertisingState::Waiting(AdvertiseError::NoNetwork);
+        let state = AdvertisingState::WaitingForAddress(AdvertiseError::NoNetwork);
         let interval = settings.interval.get();
         let mut tracker = Self {
             preference,
@@ -137,9 +137,9 @@ impl AddressTracker {
             cached_metadata_capacity: None,
         };
         match tracker.choose_addresses(&[]) {
-            Ok(advertised) => {
-                tracker.identity = tracker.identity_with_addresses(advertised)?;
-                tracker.state = AdvertisingState::Since(now);
+            Ok(chosen_addresses) => {
+                tracker.identity = tracker.identity_with_addresses(chosen_addresses)?;
+                tracker.state = AdvertisingState::AdvertisedSince(now);
             }
             Err(error) if error.is_transient() || !settings.is_address_from_flags => {
                 // Check the metadata size now, even though the network is down.
@@ -147,7 +147,7 @@ impl AddressTracker {
                     address: Ipv6Addr::LOCALHOST.into(),
                     secondary: Vec::new(),
                 })?;
-                tracker.state = AdvertisingState::Waiting(error);
+                tracker.state = AdvertisingState::WaitingForAddress(error);
                 tracker.identity.endpoint.address = tracker.placeholder_address(Duration::ZERO);
             }
             Err(error) => return Err(error.into()),
@@ -171,8 +171,8 @@ impl AddressTracker {
     /// Why no address is advertised yet.
     pub fn no_address_reason(&self) -> Option<&AdvertiseError> {
         match &self.state {
-            AdvertisingState::Waiting(error) => Some(error),
-            AdvertisingState::Since(_) => None,
+            AdvertisingState::WaitingForAddress(error) => Some(error),
+            AdvertisingState::AdvertisedSince(_) => None,
         }
     }
 
@@ -218,7 +218,8 @@ impl AddressTracker {
 
     /// Applies reloaded labels and keys if they fit in the host metadata.
     pub fn set_labels(&mut self, labels: Vec<Label>, key_ids: Vec<u8>) -> Result<(), IdentityError> {
-        let mut identity = Identity { encoded_metadata: configured_facts(labels), key_ids, ..self.identity.clone() };
+        let mut identity =
+            Identity { encoded_metadata: encode_configured_metadata(labels), key_ids, ..self.identity.clone() };
         drop_addresses_to_fit_metadata(&mut identity, self.interval)?;
         self.identity = identity;
         // More secondary addresses may fit now.
@@ -269,9 +270,9 @@ impl AddressTracker {
     /// Time until the next scan. `normal_interval` applies once the address is stable.
     pub fn scan_interval(&self, now: Timestamp, normal_interval: Duration) -> Duration {
         let is_address_stable = match self.state {
-            AdvertisingState::Waiting(_) => false,
-            AdvertisingState::Since(since) => {
-                self.unconfirmed_identity.is_none() && !self.is_address_lost && now.since(since) > ADDRESS_STABLE_AFTER
+            AdvertisingState::WaitingForAddress(_) => false,
+            AdvertisingState::AdvertisedSince(since) => {
+                self.unconfirmed_identity.is_none() && !self.is_address_lost && now.since(since) > ADDRESS_SETTLING_TIME
             }
         };
         if is_address_stable { normal_interval } else { FAST_SCAN_INTERVAL.min(normal_interval) }
@@ -279,28 +280,31 @@ impl AddressTracker {
 
     /// Rescans the addresses if they may have changed. Returns the new identity when a change is confirmed.
     pub fn rescan_addresses(&mut self, now: Timestamp, uptime: Duration, activity: &PeerActivity) -> Option<Identity> {
-        if matches!((&self.preference, &self.state), (AddressPreference::Address(_), AdvertisingState::Since(_))) {
+        if matches!(
+            (&self.preference, &self.state),
+            (AddressPreference::Address(_), AdvertisingState::AdvertisedSince(_))
+        ) {
             return None;
         }
-        let family_abandoned = self.abandon_unresponsive_family(now, activity);
-        if family_abandoned {
+        let has_switched_family = self.abandon_unresponsive_family(now, activity);
+        if has_switched_family {
             self.scan_throttle.invalidate();
         }
         if !self.scan_throttle.needs_scan(now, &activity.known_peers) {
             return None;
         }
-        let advertised = match self.choose_addresses(&activity.known_peers) {
-            Ok(advertised) => advertised,
+        let chosen_addresses = match self.choose_addresses(&activity.known_peers) {
+            Ok(chosen_addresses) => chosen_addresses,
             Err(error) => return self.handle_no_address(uptime, error),
         };
         self.is_address_lost = false;
-        let identity = self.identity_with_addresses(advertised).ok()?;
+        let identity = self.identity_with_addresses(chosen_addresses).ok()?;
         let is_identity_unchanged = identity == self.identity;
         let is_change_confirmed = match self.state {
             // The network was already up; only name resolution was missing.
-            AdvertisingState::Waiting(AdvertiseError::Unresolved) => true,
-            AdvertisingState::Waiting(_) => false,
-            AdvertisingState::Since(_) => family_abandoned,
+            AdvertisingState::WaitingForAddress(AdvertiseError::Unresolved) => true,
+            AdvertisingState::WaitingForAddress(_) => false,
+            AdvertisingState::AdvertisedSince(_) => has_switched_family,
         };
         if is_identity_unchanged && self.no_address_reason().is_none() {
             self.scan_throttle.record_unchanged_scan(now);
@@ -317,7 +321,7 @@ impl AddressTracker {
         }
         self.unconfirmed_identity = None;
         if self.no_address_reason().is_some() || identity.endpoint != self.identity.endpoint {
-            self.state = AdvertisingState::Since(now);
+            self.state = AdvertisingState::AdvertisedSince(now);
         }
         self.identity = identity.clone();
         Some(identity)
@@ -327,8 +331,8 @@ impl AddressTracker {
     fn handle_no_address(&mut self, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
         self.unconfirmed_identity = None;
         match &mut self.state {
-            AdvertisingState::Waiting(previous_error) => *previous_error = error,
-            AdvertisingState::Since(_) => {
+            AdvertisingState::WaitingForAddress(previous_error) => *previous_error = error,
+            AdvertisingState::AdvertisedSince(_) => {
                 self.is_address_lost = true;
                 return None;
             }
@@ -377,25 +381,25 @@ impl AddressTracker {
 
     /// Marks the advertised family as silent if only the other family gets replies. Returns whether it did.
     fn abandon_unresponsive_family(&mut self, now: Timestamp, activity: &PeerActivity) -> bool {
-        let AdvertisingState::Since(since) = self.state else { return false };
+        let AdvertisingState::AdvertisedSince(since) = self.state else { return false };
         let family = Family::from_address(self.identity.endpoint.address);
         let other_family = match family {
             Family::V4 => Family::V6,
             Family::V6 => Family::V4,
         };
-        let timeout_after_first_reply = (self.interval * NO_REPLY_GOSSIP_INTERVALS).max(NO_REPLY_TIMEOUT_MIN);
+        let timeout_after_first_reply = (self.interval * NO_REPLY_TIMEOUT_IN_INTERVALS).max(NO_REPLY_TIMEOUT_MIN);
         let (last_reply, timeout) = match activity.last_received(family) {
             Some(last_reply) if last_reply >= since => (last_reply, timeout_after_first_reply),
             Some(_) | None => (since, FIRST_REPLY_TIMEOUT),
         };
-        let other_family_replies = activity
+        let is_other_family_responsive = activity
             .last_received(other_family)
             .is_some_and(|reply_time| reply_time > last_reply && now.since(reply_time) <= timeout);
-        let is_silent = other_family_replies && now.since(last_reply) >= timeout;
-        if is_silent {
+        let is_unresponsive = is_other_family_responsive && now.since(last_reply) >= timeout;
+        if is_unresponsive {
             self.unresponsive_ip_family = Some(family);
         }
-        is_silent
+        is_unresponsive
     }
 }
 
@@ -439,6 +443,6 @@ fn metadata_for_size_check(identity: &Identity, interval: Duration) -> HostMetad
 }
 
 /// The configured part of the host metadata.
-fn configured_facts(labels: Vec<Label>) -> Body {
+fn encode_configured_metadata(labels: Vec<Label>) -> Body {
     HostFacts { labels, software: env!("CARGO_PKG_VERSION").into(), ..HostFacts::default() }.encode_metadata()
 }

@@ -9,11 +9,11 @@ use crate::cluster::job_list::snapshot::{LocalJob, LocalJobs};
 use crate::cluster::job_list::{JobListEndpoint, Snapshots};
 use crate::cluster::membership::Membership;
 use crate::config::daemon::UserSharingSettings;
-use crate::daemon::gpu_locks::GpuMarks;
+use crate::daemon::gpu_locks::GpuLocks;
 use crate::daemon::sensors::external::ExternalFacts;
 use crate::facts::{Gpus, HostFacts, SchedulingPolicy, host_view_from_row};
 use crate::model::job::{JobId, Resources};
-use crate::model::job_list::{HostJobs, JobListMessage, JobScope, JobTraits, Viewer};
+use crate::model::job_list::{HostJobs, JobGroupAttributes, JobListMessage, JobScope, Viewer};
 use crate::model::{Destination, HostName, HostView, Message, NodeId, Timestamp};
 use crate::os::{clock, entropy};
 use crate::scheduler::reservation::ledger::RunningJob;
@@ -21,7 +21,7 @@ use crate::scheduler::reservation::local_queue::WaitingJob;
 
 /// A client's listing on its way to the core thread.
 #[derive(Debug)]
-pub(crate) struct ListingCall {
+pub(crate) struct JobListingRequest {
     pub viewer: Viewer,
     pub reply: Sender<CollectedJobs>,
 }
@@ -38,21 +38,21 @@ pub(crate) struct CollectedJobs {
 
 /// What the core thread knows about this host's users besides the ledger.
 #[derive(Debug)]
-pub(in crate::daemon) struct HostUsers<'a> {
+pub(in crate::daemon) struct HostUserSources<'a> {
     pub sharing: UserSharingSettings,
-    pub marks: &'a mut GpuMarks,
+    pub gpu_locks: &'a mut GpuLocks,
     pub sensor: &'a mut ExternalFacts,
 }
 
-impl HostUsers<'_> {
+impl HostUserSources<'_> {
     /// The users of GPUs that this network has not reserved, with slot masks. None without `share_presence`.
-    fn other_gpu_users(&mut self, now: Timestamp) -> Vec<(String, u32)> {
+    fn unreserved_gpu_users(&mut self, now: Timestamp) -> Vec<(String, u32)> {
         if !self.sharing.share_count {
             return Vec::new();
         }
-        let mut reading = HostFacts::default();
-        self.sensor.add_to_facts(now, &mut reading);
-        self.marks.foreign_users().chain(Gpus::user_masks(&reading)).collect()
+        let mut sensor_facts = HostFacts::default();
+        self.sensor.add_to_facts(now, &mut sensor_facts);
+        self.gpu_locks.foreign_users().chain(Gpus::gpu_masks_by_user(&sensor_facts)).collect()
     }
 }
 
@@ -60,7 +60,7 @@ impl HostUsers<'_> {
 struct PendingListing {
     reply: Sender<CollectedJobs>,
     collected: CollectedJobs,
-    asked_hosts: Vec<(NodeId, HostName)>,
+    queried_hosts: Vec<(NodeId, HostName)>,
 }
 
 /// The protocol's state and the listings that wait for it.
@@ -84,43 +84,43 @@ impl JobListService {
     pub fn start(
         &mut self,
         membership: &Membership,
-        ListingCall { viewer, reply }: ListingCall,
-        users: &mut HostUsers<'_>,
+        JobListingRequest { viewer, reply }: JobListingRequest,
+        users: &mut HostUserSources<'_>,
     ) {
         let (now, number) = (clock::now(), entropy::random_u64());
         let mut collected = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
-        let mut asked_hosts = Vec::new();
+        let mut queried_hosts = Vec::new();
         for row in membership.node().host_table_rows(now, &[]) {
             let host = host_view_from_row(&row, now);
             if host.id == membership.node().id() {
-                collected.local = Some((host.name, take_snapshot(now, membership, &viewer, number, users).0));
-            } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unnamed_user(&host) {
+                collected.local = Some((host.name, snapshot_local_jobs(now, membership, &viewer, number, users).0));
+            } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unidentified_user(&host) {
                 continue;
             } else if SchedulingPolicy::from_host(&host).is_none() {
                 collected.older_hosts.extend(host.state.is_available().then_some(host.name));
             } else if host.state.is_available() {
-                asked_hosts.push((host.id, host.name));
+                queried_hosts.push((host.id, host.name));
             } else {
                 collected.peers.push((host.name, None));
             }
         }
         collected.older_hosts.sort();
-        self.endpoint.start_query(now, number, viewer, asked_hosts.iter().map(|(id, _)| *id).collect());
-        self.listings.insert(number, PendingListing { reply, collected, asked_hosts });
+        self.endpoint.start_query(now, number, viewer, queried_hosts.iter().map(|(id, _)| *id).collect());
+        self.listings.insert(number, PendingListing { reply, collected, queried_hosts });
     }
 
     /// Handles the messages that have arrived, and runs the timers.
-    pub fn run(&mut self, transport: &mut Transport, users: &mut HostUsers<'_>) {
+    pub fn run(&mut self, transport: &mut Transport, users: &mut HostUserSources<'_>) {
         let now = clock::now();
         if transport.job_list_messages.is_empty() && self.deadline().is_none_or(|deadline| deadline > now) {
             return;
         }
         let membership = &mut transport.membership;
         for (host, message) in std::mem::take(&mut transport.job_list_messages) {
-            verify_before_long_transfer(now, membership, host, &message);
-            let snapshot = |viewer: &Viewer, number| take_snapshot(now, membership, viewer, number, users);
+            verify_peer_if_multi_chunk(now, membership, host, &message);
+            let snapshot = |viewer: &Viewer, number| snapshot_local_jobs(now, membership, viewer, number, users);
             if let Some(reply) = self.endpoint.receive(now, host, message, snapshot) {
-                verify_before_long_transfer(now, membership, host, &reply);
+                verify_peer_if_multi_chunk(now, membership, host, &reply);
                 membership.send(Destination::Member(host), Message::JobList(reply));
             }
         }
@@ -139,14 +139,14 @@ impl JobListService {
 
 impl PendingListing {
     fn finish(mut self, mut snapshots: Snapshots) {
-        self.collected.peers.extend(self.asked_hosts.into_iter().map(|(id, name)| (name, snapshots.remove(&id))));
+        self.collected.peers.extend(self.queried_hosts.into_iter().map(|(id, name)| (name, snapshots.remove(&id))));
         // The listing's thread may have stopped waiting.
         let _ = self.reply.send(self.collected);
     }
 }
 
 /// A member that has not completed a handshake has only the small budget of a stranger, which a long transfer exceeds.
-fn verify_before_long_transfer(now: Timestamp, membership: &mut Membership, host: NodeId, message: &JobListMessage) {
+fn verify_peer_if_multi_chunk(now: Timestamp, membership: &mut Membership, host: NodeId, message: &JobListMessage) {
     if matches!(message, JobListMessage::Reply(chunk) if chunk.offset == 0 && chunk.total as usize > chunk.bytes.len())
     {
         membership.verify_member(now, host);
@@ -154,29 +154,29 @@ fn verify_before_long_transfer(now: Timestamp, membership: &mut Membership, host
 }
 
 /// Also returns the number of jobs that were examined.
-fn take_snapshot(
+fn snapshot_local_jobs(
     now: Timestamp,
     membership: &Membership,
     viewer: &Viewer,
     query: u64,
-    users: &mut HostUsers<'_>,
+    users: &mut HostUserSources<'_>,
 ) -> (HostJobs, usize) {
     let (node, reservations) = (membership.node(), membership.reservations());
     let ledger = &reservations.ledger;
     let mut jobs: Vec<LocalJob<'_>> = ledger.held_jobs().map(|held| running_job(now, held, viewer)).collect();
-    let mut other_gpu_users = Vec::new();
+    let mut unreserved_gpu_users = Vec::new();
     if viewer.scope == JobScope::OwnGpus {
-        other_gpu_users = users.other_gpu_users(now);
+        unreserved_gpu_users = users.unreserved_gpu_users(now);
     } else {
         jobs.extend(reservations.queue.waiting_jobs(now).map(waiting_job));
     }
-    let holders = ledger.held_jobs().filter_map(|held| Some((listed_user(&held, viewer)?, held.gpu_mask)));
+    let gpu_holders = ledger.held_jobs().filter_map(|held| Some((user_shown_to_viewer(&held, viewer)?, held.gpu_mask)));
     let job_count = jobs.len();
     let local_jobs = LocalJobs {
         capacity: node.row(now, node.id()).map(|row| capacity(&host_view_from_row(&row, now))).unwrap_or_default(),
         shares_user_names: users.sharing.share_count && users.sharing.share_names,
         jobs,
-        gpu_users: holders.chain(other_gpu_users.iter().map(|(name, mask)| (name.as_str(), *mask))).collect(),
+        gpu_users: gpu_holders.chain(unreserved_gpu_users.iter().map(|(name, mask)| (name.as_str(), *mask))).collect(),
         user_shares: ledger.user_shares().collect(),
     };
     (local_jobs.into_snapshot(viewer, query), job_count)
@@ -191,25 +191,25 @@ fn capacity(host: &HostView) -> Resources {
 }
 
 /// A job that runs under another account (`-l`) belongs to both. Others see the user who submitted it.
-fn listed_user<'a>(held: &RunningJob<'a>, viewer: &Viewer) -> Option<&'a str> {
+fn user_shown_to_viewer<'a>(held: &RunningJob<'a>, viewer: &Viewer) -> Option<&'a str> {
     let account = held.owner.name.as_deref();
     account.filter(|account| viewer.name.as_deref() == Some(account)).or(held.submitter).or(account)
 }
 
 fn running_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewer) -> LocalJob<'a> {
-    let traits = JobTraits {
+    let traits = JobGroupAttributes {
         is_running: true,
         resources: held.resources,
         host_count: held.job.map_or(1, |job| job.hosts),
         time_limit_seconds: held.job.and_then(|job| job.time_limit_seconds),
         gpu_idle_seconds: held.gpu_idle_seconds,
         pid: held.job.map(|job| job.leader_pid),
-        ..JobTraits::default()
+        ..JobGroupAttributes::default()
     };
     LocalJob {
         // An older client names no job. Its request number is random, and the same on all of its hosts.
         id: held.job.map_or(JobId::from_random(held.request), |job| job.id),
-        user: held.job.and(listed_user(&held, viewer)),
+        user: held.job.and(user_shown_to_viewer(&held, viewer)),
         label: held.job.map_or("", |job| &job.label),
         age_seconds: u32::try_from(now.since(held.started_at).as_secs()).unwrap_or(u32::MAX),
         traits,
@@ -218,13 +218,13 @@ fn running_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewer) -> Loc
 
 fn waiting_job(waiting: WaitingJob<'_>) -> LocalJob<'_> {
     let WaitingJob { user, request, age_seconds, reason, pid, .. } = waiting;
-    let traits = JobTraits {
+    let traits = JobGroupAttributes {
         resources: request.resources,
         host_count: request.hosts,
         time_limit_seconds: request.time_limit_seconds,
         reason,
         pid,
-        ..JobTraits::default()
+        ..JobGroupAttributes::default()
     };
     LocalJob {
         id: request.id,

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::model::Timestamp;
-use crate::wire::limits::SEAL_OVERHEAD;
+use crate::wire::limits::ENCRYPTION_OVERHEAD;
 
 /// An ICMP error arrives within one round trip.
 const RETENTION_PERIOD: Duration = Duration::from_secs(1);
@@ -15,7 +15,7 @@ const RETENTION_PERIOD: Duration = Duration::from_secs(1);
 const ENTRIES_MAX: usize = 1_024;
 
 /// Bytes compared. Every datagram has at least this many, and they are unpredictable. Linux quotes about 500.
-const COMPARED_PREFIX_BYTES: usize = SEAL_OVERHEAD;
+const COMPARED_PREFIX_BYTES: usize = ENCRYPTION_OVERHEAD;
 
 /// Prefixes and destinations of recent datagrams.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sent_datagram_lookup_needs_same_address_and_recent_send() {
+    fn icmp_error_must_quote_recent_datagram_to_same_address() {
         let at = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
         let [destination, other_destination] =
             [1, 2].map(|last_octet| SocketAddr::from(([10, 0, 0, last_octet], 1288)));

@@ -23,7 +23,7 @@ pub(crate) struct InterfaceScanThrottle {
     /// The peers whose routes were scanned.
     peers: Vec<SocketAddr>,
     unchanged_scan_count: u8,
-    last_scan: Timestamp,
+    last_scan_time: Timestamp,
 }
 
 impl InterfaceScanThrottle {
@@ -47,12 +47,12 @@ impl InterfaceScanThrottle {
             peers.clone_into(&mut self.peers);
             self.invalidate();
         }
-        self.unchanged_scan_count < UNCHANGED_SCANS_REQUIRED || now.since(self.last_scan) >= SCAN_INTERVAL_MAX
+        self.unchanged_scan_count < UNCHANGED_SCANS_REQUIRED || now.since(self.last_scan_time) >= SCAN_INTERVAL_MAX
     }
 
     /// Records a scan that found the advertised addresses unchanged.
     pub fn record_unchanged_scan(&mut self, now: Timestamp) {
-        (self.unchanged_scan_count, self.last_scan) = (self.unchanged_scan_count.saturating_add(1), now);
+        (self.unchanged_scan_count, self.last_scan_time) = (self.unchanged_scan_count.saturating_add(1), now);
     }
 
     /// Requests scans, because another input of the choice changed.

@@ -109,22 +109,22 @@ pub(crate) fn resolver_loop(
 ) {
     let Ok(ResolverRequest::SetSeeds(mut seed_hosts)) = requests.recv() else { return };
     let mut retry_delay = RETRY_DELAY_MIN;
-    let mut had_unresolved = false;
-    let mut last_sent = None;
+    let mut had_unresolved_names = false;
+    let mut last_sent_seeds = None;
     let mut publish = |seed_entries: &[ResolvedSeedEntry], force: bool| {
         let seeds = local.remote_seeds(seed_entries);
         on_seeds_resolved(seed_entries.to_vec());
-        let should_send = force || last_sent.as_ref() != Some(&seeds);
-        last_sent = Some(seeds.clone());
+        let should_send = force || last_sent_seeds.as_ref() != Some(&seeds);
+        last_sent_seeds = Some(seeds.clone());
         !should_send || commands.send(CoreCommand::Seeds(seeds)).is_ok()
     };
     let unresolved_entry =
         |host: &HostAddress| local.resolved_entry(host, ip_literal_seeds(std::slice::from_ref(host)).addresses);
     let mut seed_entries: Vec<ResolvedSeedEntry> = Vec::new();
-    let mut is_new_list = true;
+    let mut is_new_seed_list = true;
     loop {
         // Deliver literal addresses before any lookup.
-        if std::mem::take(&mut is_new_list) {
+        if std::mem::take(&mut is_new_seed_list) {
             seed_entries = seed_hosts.iter().map(unresolved_entry).collect();
             if !publish(&seed_entries, true) {
                 return;
@@ -152,10 +152,10 @@ pub(crate) fn resolver_loop(
             return;
         }
         let has_unresolved = seed_entries.iter().any(|resolved_entry| resolved_entry.addresses.is_empty());
-        if has_unresolved && !had_unresolved {
+        if has_unresolved && !had_unresolved_names {
             info!("some seed host names do not resolve yet; retrying");
         }
-        had_unresolved = has_unresolved;
+        had_unresolved_names = has_unresolved;
         let has_names_to_resolve =
             needs_discovery || seed_hosts.iter().any(|host| matches!(host, HostAddress::Name(..)));
         let should_retry = has_unresolved || has_no_peer_contact();
@@ -171,7 +171,7 @@ pub(crate) fn resolver_loop(
         };
         match received {
             Ok(ResolverRequest::SetSeeds(list)) => {
-                (seed_hosts, retry_delay, is_new_list) = (list, RETRY_DELAY_MIN, true);
+                (seed_hosts, retry_delay, is_new_seed_list) = (list, RETRY_DELAY_MIN, true);
             }
             Ok(ResolverRequest::ResolveNow) => retry_delay = RETRY_DELAY_MIN,
             Err(RecvTimeoutError::Timeout) => {}
@@ -222,21 +222,22 @@ fn resolve_all(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(usize, Ve
         let worker = &worker;
         let spawn =
             |results| thread::Builder::new().name("look-up".into()).spawn_scoped(scope, move || worker(results));
-        let spawned = (0..CONCURRENT_LOOKUPS_MAX.min(names.len())).filter(|_| spawn(results.clone()).is_ok()).count();
-        match spawned {
+        let worker_count =
+            (0..CONCURRENT_LOOKUPS_MAX.min(names.len())).filter(|_| spawn(results.clone()).is_ok()).count();
+        match worker_count {
             0 => worker(results),
             _ => drop(results),
         }
         let mut batch = Vec::new();
-        let mut last_delivery = clock::now();
+        let mut last_batch_time = clock::now();
         loop {
             let received = receiver.recv_timeout(RESULT_BATCH_INTERVAL);
             let is_done = received == Err(RecvTimeoutError::Disconnected);
             batch.extend(received);
-            if is_done || !batch.is_empty() && clock::now().since(last_delivery) >= RESULT_BATCH_INTERVAL {
+            if is_done || !batch.is_empty() && clock::now().since(last_batch_time) >= RESULT_BATCH_INTERVAL {
                 on_batch(&batch);
                 batch.clear();
-                last_delivery = clock::now();
+                last_batch_time = clock::now();
             }
             if is_done {
                 return;

@@ -46,7 +46,7 @@ pub(crate) struct Transport {
     /// A sample of this host's metrics is due.
     pub is_sample_due: bool,
     /// An address scan is due, for example because a peer reached this host before it had an address.
-    pub is_scan_due: bool,
+    pub is_address_scan_due: bool,
     /// The messages of the job list protocol that arrived in this iteration of the core thread.
     pub job_list_messages: Vec<(NodeId, JobListMessage)>,
     first_peer_address: Option<SocketAddr>,
@@ -72,7 +72,7 @@ impl Transport {
             recent_sends: SentDatagrams::default(),
             log_rate_limiter: LogRateLimiter::default(),
             is_sample_due: false,
-            is_scan_due: false,
+            is_address_scan_due: false,
             job_list_messages: Vec::new(),
             first_peer_address: None,
             last_received: [None; 2],
@@ -122,7 +122,7 @@ impl Transport {
                 ) {
                     // The route back to this peer reveals a usable local address.
                     (ReceiveOutcome::Accepted | ReceiveOutcome::Hello, true) => {
-                        self.is_scan_due |= self.first_peer_address.replace(from).is_none();
+                        self.is_address_scan_due |= self.first_peer_address.replace(from).is_none();
                     }
                     (ReceiveOutcome::Accepted, false) => {
                         self.last_received[family_index(Family::from_address(from.ip()))] = Some(now)
@@ -148,14 +148,14 @@ impl Transport {
                 // If the queue is full, the requester retries.
                 IoAction::Backfill(sender, message) => drop(self.history_message_sender.try_send((sender, message))),
                 IoAction::JobList(sender, message) => self.job_list_messages.push((sender, message)),
-                IoAction::Measure => self.is_sample_due = true,
+                IoAction::SampleMetrics => self.is_sample_due = true,
                 IoAction::GenerateSession => {
-                    let is_authentic = self.membership.session().public_key().is_some();
+                    let signs_records = self.membership.session().public_key().is_some();
                     self.membership
-                        .start_session(clock::now(), SessionKeys::generate(entropy::random_bytes(), is_authentic));
+                        .start_session(clock::now(), SessionKeys::generate(entropy::random_bytes(), signs_records));
                 }
                 IoAction::Event(event) => {
-                    log::log_event(&event, |line_len| self.log_rate_limiter.try_log_line(line_len))
+                    log::log_event(&event, |line_len| self.log_rate_limiter.try_admit_line(line_len))
                 }
             }
         }

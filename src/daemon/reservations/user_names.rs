@@ -17,9 +17,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The start and the result of each lookup, by uid.
 #[derive(Debug, Default)]
-pub(in crate::daemon) struct UserNames(BTreeMap<u32, (Timestamp, Arc<OnceLock<String>>)>);
+pub(in crate::daemon) struct UserNameCache(BTreeMap<u32, (Timestamp, Arc<OnceLock<String>>)>);
 
-impl UserNames {
+impl UserNameCache {
     /// Returns the name if it is known. Otherwise another thread looks it up for a later call.
     pub fn get(&mut self, uid: u32) -> Option<String> {
         if let Some(name) = demo_users::name(uid) {
@@ -39,8 +39,8 @@ impl UserNames {
         name.get().cloned()
     }
 
-    /// Like [`UserNames::get`], but returns the user's number once the lookup is overdue.
-    pub fn get_or_number(&mut self, now: Timestamp, uid: u32) -> Option<String> {
+    /// Like [`UserNameCache::get`], but returns the user's number once the lookup is overdue.
+    pub fn name_or_uid_fallback(&mut self, now: Timestamp, uid: u32) -> Option<String> {
         self.get(uid).or_else(|| {
             let (started_at, _) = self.0.get(&uid)?;
             (now.since(*started_at) >= LOOKUP_TIMEOUT).then(|| format!("user {uid}"))
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn user_name_cache_accepts_new_users_when_full() {
         let entry = |uid| (uid, (Timestamp::ZERO, Arc::new(OnceLock::from("ada".to_owned()))));
-        let mut names = UserNames((10..).take(CACHED_USER_NAMES_MAX).map(entry).collect());
+        let mut names = UserNameCache((10..).take(CACHED_USER_NAMES_MAX).map(entry).collect());
         assert_eq!(names.get(10).as_deref(), Some("ada"));
         for uid in [0, 1] {
             names.get(uid);
@@ -64,9 +64,9 @@ mod tests {
     }
 
     #[test]
-    fn hanging_lookup_falls_back_to_the_number() {
-        let mut names = UserNames([(7, (Timestamp::ZERO, Arc::default()))].into());
-        assert_eq!(names.get_or_number(Timestamp::ZERO, 7), None);
-        assert_eq!(names.get_or_number(Timestamp::ZERO.after(LOOKUP_TIMEOUT), 7).as_deref(), Some("user 7"));
+    fn user_name_lookup_falls_back_to_uid_after_timeout() {
+        let mut names = UserNameCache([(7, (Timestamp::ZERO, Arc::default()))].into());
+        assert_eq!(names.name_or_uid_fallback(Timestamp::ZERO, 7), None);
+        assert_eq!(names.name_or_uid_fallback(Timestamp::ZERO.after(LOOKUP_TIMEOUT), 7).as_deref(), Some("user 7"));
     }
 }

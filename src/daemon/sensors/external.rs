@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::facts::{FactKind, FactSource, HostFacts, fact_kind_if_source_allowed};
+use crate::facts::{FactKind, FactSource, HostFacts, permitted_fact_kind};
 use crate::model::{OptionalFacts, Timestamp};
 
 /// Helpers report at least once a minute. Their facts expire after this long.
@@ -17,7 +17,7 @@ impl ExternalFacts {
     /// Replaces all facts from `source`, ignoring any that it may not report.
     pub fn replace_facts_from_source(&mut self, now: Timestamp, source: FactSource, facts: &OptionalFacts) {
         self.0.retain(|_, (_, fact_source, _)| *fact_source != source);
-        let allowed = facts.iter().filter(|(number, _)| fact_kind_if_source_allowed(source, *number).is_some());
+        let allowed = facts.iter().filter(|(number, _)| permitted_fact_kind(source, *number).is_some());
         self.0.extend(allowed.map(|(number, bytes)| (number, (now, source, bytes.into()))));
     }
 
@@ -25,7 +25,7 @@ impl ExternalFacts {
     pub fn add_to_facts(&mut self, now: Timestamp, facts: &mut HostFacts) {
         self.0.retain(|_, (received_at, ..)| now.since(*received_at) < FACT_TTL);
         for (number, (_, source, bytes)) in &self.0 {
-            match fact_kind_if_source_allowed(*source, *number) {
+            match permitted_fact_kind(*source, *number) {
                 Some(FactKind::Report) => facts.report_facts.put(*number, bytes),
                 Some(FactKind::Metadata) => facts.metadata_facts.put(*number, bytes),
                 Some(FactKind::Header) | None => {}

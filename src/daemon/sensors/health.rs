@@ -6,11 +6,11 @@ use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
 use crate::model::Timestamp;
 
 /// How long a failure is advertised before draining, so that every host knows which others are failing too.
-const DRAIN_DELAY_GOSSIP_INTERVALS: u32 = 2;
+const DRAIN_DELAY_IN_INTERVALS: u32 = 2;
 const DRAIN_DELAY_MIN: Duration = Duration::from_secs(5);
 
 /// The value of `drained_by`.
-const DRAINED_BY_TEXT: &str = "a check";
+const HEALTH_DRAIN_AUTHOR: &str = "a check";
 
 /// When the failure and the resulting drain began.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,15 +35,15 @@ impl HealthState {
             return;
         };
         let since = *self.failing_since.get_or_insert(now);
-        let delay_elapsed = now.since(since) >= (interval * DRAIN_DELAY_GOSSIP_INTERVALS).max(DRAIN_DELAY_MIN);
-        if self.drained_since.is_none() && delay_elapsed && may_drain() {
+        let has_drain_delay_elapsed = now.since(since) >= (interval * DRAIN_DELAY_IN_INTERVALS).max(DRAIN_DELAY_MIN);
+        if self.drained_since.is_none() && has_drain_delay_elapsed && may_drain() {
             self.drained_since = Some(now);
         }
         let Some(drained_since) = self.drained_since else { return };
         HealthCheckResult { level: HealthCheckLevel::Drained, ..result.clone() }.add_to_facts(facts);
         // The reason of a manual drain takes precedence.
         if !facts.refuses_new_jobs {
-            Drain::new(DRAINED_BY_TEXT, &result.reason, now.since(drained_since).as_secs(), facts.uptime_seconds)
+            Drain::new(HEALTH_DRAIN_AUTHOR, &result.reason, now.since(drained_since).as_secs(), facts.uptime_seconds)
                 .add_to_facts(facts);
         }
     }

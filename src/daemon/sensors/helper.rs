@@ -23,7 +23,7 @@ pub(crate) enum HelperProcessKind {
     /// Reads GPUs, using this `/proc`.
     Gpus(PathBuf),
     /// Runs the programs in this directory.
-    Programs(PathBuf),
+    FactPrograms(PathBuf),
 }
 
 /// Starts a helper for the daemon at `socket`. It exits with this process.
@@ -32,7 +32,7 @@ pub(crate) fn start(socket: &Path, helper: HelperProcessKind) -> io::Result<()> 
     command.arg0("peermon").args(["sense", "--socket"]).arg(socket);
     match &helper {
         HelperProcessKind::Gpus(proc_root) => command.arg("--proc-root").arg(proc_root),
-        HelperProcessKind::Programs(dir) => command.arg("--programs").arg(dir),
+        HelperProcessKind::FactPrograms(dir) => command.arg("--programs").arg(dir),
     };
     let mut process = command
         .env(EXIT_ON_STDIN_EOF_VAR, "1")

@@ -27,34 +27,34 @@ const FIRST_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const REPLACEMENT_THREAD_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The most files that stay open between samples.
-const KEPT_OPEN_FILES_MAX: usize = 32;
+const CACHED_OPEN_FILES_MAX: usize = 32;
 
 /// Under a lower limit on open files, none stay open.
-const FD_LIMIT_TO_KEEP_FILES_OPEN: u64 = 256;
+const FILE_CACHING_RLIMIT_MIN: u64 = 256;
 
 /// The core's handle to the sampling threads.
 #[derive(Debug)]
 pub(super) struct Sensors {
-    shared: Arc<SharedReadings>,
+    shared: Arc<SharedSamplerContext>,
     /// The deadline of the requested sample, and whether a replacement thread was started for it.
-    pending_request: Option<(Timestamp, bool)>,
+    pending_sample: Option<(Timestamp, bool)>,
     /// The sample taken at startup.
     initial_sample: Option<HostFacts>,
     /// All periods count from this time, so that metrics fall due together.
     started_at: Timestamp,
     /// When the previous sample was requested.
-    previous_request: Timestamp,
+    previous_request_time: Timestamp,
 }
 
 /// What the threads share.
 #[derive(Debug)]
-struct SharedReadings {
+struct SharedSamplerContext {
     machine: LocalMachine,
     metrics: Vec<Metric>,
     open_file_limit: OpenFileLimit,
     stalls: StallTracker,
     /// Woken when a sample is complete.
-    done_waker: Arc<Waker>,
+    sample_ready_waker: Arc<Waker>,
     state: Mutex<SamplingState>,
     work_available: Condvar,
 }
@@ -62,7 +62,7 @@ struct SharedReadings {
 #[derive(Debug, Default)]
 struct SamplingState {
     /// One per metric.
-    slots: Vec<MetricReadProgress>,
+    slots: Vec<MetricSlot>,
     metric_readings: Readings,
     sampler_thread_count: usize,
     /// Whether the core is waiting for a sample.
@@ -71,7 +71,7 @@ struct SamplingState {
 
 /// The progress of one metric.
 #[derive(Debug)]
-struct MetricReadProgress {
+struct MetricSlot {
     state: MetricReadState,
     /// `None` while a thread is reading the metric.
     probe: Option<MetricProbe>,
@@ -85,7 +85,7 @@ enum MetricReadState {
     Running(Timestamp),
 }
 
-impl SharedReadings {
+impl SharedSamplerContext {
     fn lock_state(&self) -> MutexGuard<'_, SamplingState> {
         self.state.lock().expect("a panic ends the process")
     }
@@ -111,12 +111,12 @@ impl SamplingState {
     }
 
     /// Reads the requested metrics if none of them can hang. Returns whether it did.
-    fn read_nonblocking_probes(&mut self, shared: &SharedReadings, now: Timestamp) -> bool {
+    fn read_nonblocking_probes(&mut self, shared: &SharedSamplerContext, now: Timestamp) -> bool {
         let mounts = self.metric_readings.mounts().clone();
-        let cannot_block = |slot: &MetricReadProgress| {
+        let is_nonblocking_slot = |slot: &MetricSlot| {
             slot.probe.as_ref().is_some_and(|probe| probe.is_nonblocking() && probe.is_valid_for_mounts(&mounts))
         };
-        if !self.slots.iter().filter(|slot| slot.state == MetricReadState::Requested).all(cannot_block) {
+        if !self.slots.iter().filter(|slot| slot.state == MetricReadState::Requested).all(is_nonblocking_slot) {
             return false;
         }
         let cx = ReadContext { now, mounts: &mounts, open_file_limit: &shared.open_file_limit, may_block: false };
@@ -145,9 +145,9 @@ impl Sensors {
         machine: LocalMachine,
         metrics: Vec<Metric>,
         stalls: StallTracker,
-        done_waker: Arc<Waker>,
+        sample_ready_waker: Arc<Waker>,
     ) -> std::io::Result<Self> {
-        let new_slot = |metric: &Metric| MetricReadProgress {
+        let new_slot = |metric: &Metric| MetricSlot {
             state: MetricReadState::Requested,
             probe: Some(MetricProbe::new(metric.clone(), &machine)),
         };
@@ -158,13 +158,20 @@ impl Sensors {
         };
         let (state, work_available) = (Mutex::new(state), Condvar::new());
         let can_keep_files_open =
-            getrlimit(Resource::RLIMIT_NOFILE).is_ok_and(|(soft, _)| soft >= FD_LIMIT_TO_KEEP_FILES_OPEN);
-        let open_file_limit = OpenFileLimit::new(if can_keep_files_open { KEPT_OPEN_FILES_MAX } else { 0 });
-        let shared =
-            Arc::new(SharedReadings { machine, metrics, open_file_limit, stalls, done_waker, state, work_available });
+            getrlimit(Resource::RLIMIT_NOFILE).is_ok_and(|(soft, _)| soft >= FILE_CACHING_RLIMIT_MIN);
+        let open_file_limit = OpenFileLimit::new(if can_keep_files_open { CACHED_OPEN_FILES_MAX } else { 0 });
+        let shared = Arc::new(SharedSamplerContext {
+            machine,
+            metrics,
+            open_file_limit,
+            stalls,
+            sample_ready_waker,
+            state,
+            work_available,
+        });
         let now = clock::now();
         let mut sensors =
-            Self { shared, pending_request: None, initial_sample: None, started_at: now, previous_request: now };
+            Self { shared, pending_sample: None, initial_sample: None, started_at: now, previous_request_time: now };
         sensors.request_sample();
         spawn_sampler_thread(&sensors.shared)?;
         while sensors.initial_sample.is_none() {
@@ -182,37 +189,38 @@ impl Sensors {
     /// Requests every metric that is due. Call [`Self::take`] next, because the sample may be complete at once.
     pub fn request_sample(&mut self) {
         let (mut state, now) = (self.shared.lock_state(), clock::now());
-        let previous_request = std::mem::replace(&mut self.previous_request, now);
-        let [previous_elapsed, elapsed] = [previous_request, now].map(|time| time.since(self.started_at).as_secs());
+        let previous_request_time = std::mem::replace(&mut self.previous_request_time, now);
+        let [previous_elapsed, elapsed] =
+            [previous_request_time, now].map(|time| time.since(self.started_at).as_secs());
         state.request_due_metrics(|probe| match probe.period().as_secs() {
             0 => true,
             period => previous_elapsed / period != elapsed / period,
         });
         if state.read_nonblocking_probes(&self.shared, now) && state.all_reads_done_or_stalled(now) {
-            self.pending_request = Some((now, false));
+            self.pending_sample = Some((now, false));
             return;
         }
         state.request_mount_table_read();
         state.is_sample_awaited = true;
         drop(state);
-        self.pending_request = Some((now.after(STALL_THRESHOLD), false));
+        self.pending_sample = Some((now.after(STALL_THRESHOLD), false));
         self.shared.work_available.notify_one();
     }
 
     /// Time until the deadline of the requested sample.
     pub fn next_timeout(&self, now: Timestamp) -> Option<Duration> {
-        self.pending_request.map(|(deadline, _)| deadline.since(now))
+        self.pending_sample.map(|(deadline, _)| deadline.since(now))
     }
 
     /// Returns the requested sample once it is complete. Stalled metrics are unknown.
     pub fn take_sample(&mut self, now: Timestamp) -> Option<HostFacts> {
-        let (deadline, has_replacement) = self.pending_request?;
+        let (deadline, has_replacement_thread) = self.pending_sample?;
         let mut state = self.shared.lock_state();
         if !state.all_reads_done_or_stalled(now) && deadline > now {
             return None;
         }
-        if !state.all_reads_done_or_stalled(now) && !has_replacement {
-            self.pending_request = Some((now.after(REPLACEMENT_THREAD_TIMEOUT), true));
+        if !state.all_reads_done_or_stalled(now) && !has_replacement_thread {
+            self.pending_sample = Some((now.after(REPLACEMENT_THREAD_TIMEOUT), true));
             state.request_mount_table_read();
             // At most one thread per stalled metric, plus one for the rest.
             if state.sampler_thread_count <= self.shared.metrics.len() && spawn_sampler_thread(&self.shared).is_ok() {
@@ -220,7 +228,7 @@ impl Sensors {
             }
             return None;
         }
-        self.pending_request = None;
+        self.pending_sample = None;
         let mut metric_readings = Cow::Borrowed(&state.metric_readings);
         for (slot, metric) in state.slots.iter().zip(&self.shared.metrics) {
             if matches!(slot.state, MetricReadState::Running(since) if now.since(since) >= STALL_THRESHOLD) {
@@ -231,13 +239,13 @@ impl Sensors {
     }
 }
 
-fn spawn_sampler_thread(shared: &Arc<SharedReadings>) -> std::io::Result<()> {
+fn spawn_sampler_thread(shared: &Arc<SharedSamplerContext>) -> std::io::Result<()> {
     let shared = Arc::clone(shared);
     thread::Builder::new().name("sensors".to_owned()).spawn(move || sampler_loop(&shared)).map(drop)
 }
 
 /// Reads requested metrics. Exits if another thread took over during a stall.
-fn sampler_loop(shared: &SharedReadings) {
+fn sampler_loop(shared: &SharedSamplerContext) {
     let describe = |metric: &Metric| -> Arc<str> { format!("reading {}", metric.source_name(&shared.machine)).into() };
     let descriptions: Vec<Arc<str>> = shared.metrics.iter().map(describe).collect();
     let mut state = shared.lock_state();
@@ -256,23 +264,23 @@ fn sampler_loop(shared: &SharedReadings) {
         let value = probe.read(&shared.machine, &cx);
         drop(stall_guard);
         let now = clock::now();
-        let stalled = now.since(start) >= STALL_THRESHOLD;
-        if stalled {
+        let has_stalled = now.since(start) >= STALL_THRESHOLD;
+        if has_stalled {
             warn!("{} took {:.1} s", descriptions[index], now.since(start).as_secs_f64());
         }
         state = shared.lock_state();
         state.metric_readings.update(now, value);
-        state.slots[index] = MetricReadProgress { state: MetricReadState::Idle, probe: Some(probe) };
-        if !stalled && *state.metric_readings.mounts() != mounts {
+        state.slots[index] = MetricSlot { state: MetricReadState::Idle, probe: Some(probe) };
+        if !has_stalled && *state.metric_readings.mounts() != mounts {
             state.request_due_metrics(|_| false);
         }
         if state.all_reads_done_or_stalled(now) && std::mem::take(&mut state.is_sample_awaited) {
             // The core takes the lock as soon as it wakes.
             drop(state);
-            shared.done_waker.wake();
+            shared.sample_ready_waker.wake();
             state = shared.lock_state();
         }
-        if stalled && state.sampler_thread_count > 1 {
+        if has_stalled && state.sampler_thread_count > 1 {
             state.sampler_thread_count -= 1;
             return;
         }

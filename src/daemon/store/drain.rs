@@ -65,8 +65,8 @@ fn load(path: &Path) -> io::Result<Option<DrainRecord>> {
 }
 
 /// Saves the drain atomically, or removes the file if there is none.
-pub(crate) fn write(path: &Path, drained: Option<&DrainRecord>) -> io::Result<()> {
-    let text = drained.map(|drained| serde_json::to_string(drained).expect("strings and numbers serialise"));
+pub(crate) fn write(path: &Path, record: Option<&DrainRecord>) -> io::Result<()> {
+    let text = record.map(|record| serde_json::to_string(record).expect("strings and numbers serialise"));
     let (target, (sender, result_receiver)) = (path.to_owned(), channel::unbounded());
     thread::Builder::new()
         .name("drain".to_owned())

@@ -41,7 +41,7 @@ pub(crate) struct HistoryStore {
     path: Option<PathBuf>,
     last_saved: Timestamp,
     /// Incoming backfill messages.
-    peer_history_receiver: Receiver<(NodeId, BackfillMessage)>,
+    backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
     samples: Receiver<HistorySample>,
 }
 
@@ -52,23 +52,23 @@ impl HistoryStore {
         path: PathBuf,
         hours: u8,
         include_users: bool,
-        peer_history_receiver: Receiver<(NodeId, BackfillMessage)>,
+        backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
         samples: Receiver<HistorySample>,
     ) -> Self {
         let new_history = || History::new(now, hours, include_users);
-        let (history, may_save) = match restore_history(now, &path, new_history()) {
+        let (history, can_save) = match restore_history(now, &path, new_history()) {
             Ok(history) => (history, true),
             Err(error) => {
                 warn!("cannot restore history from {}: {error}", path.display());
-                let moved = super::rename_unreadable_file(&path)
+                let rename_result = super::rename_unreadable_file(&path)
                     .inspect_err(|error| warn!("history will not be saved: cannot move {}: {error}", path.display()));
-                (new_history(), moved.is_ok())
+                (new_history(), rename_result.is_ok())
             }
         };
-        Self { history, path: may_save.then_some(path), last_saved: now, peer_history_receiver, samples }
+        Self { history, path: can_save.then_some(path), last_saved: now, backfill_receiver, samples }
     }
 
-    pub fn next_due_time(&self) -> Timestamp {
+    pub fn next_sample_deadline(&self) -> Timestamp {
         self.history.next_sample_time()
     }
 
@@ -81,18 +81,18 @@ impl HistoryStore {
             drop(self.save_in_background());
         }
         let fresh_host_ids = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
-        self.handle_peer_history_messages(now, local_id, || fresh_host_ids.filter(|id| *id != local_id).collect())
+        self.handle_backfill_messages(now, local_id, || fresh_host_ids.filter(|id| *id != local_id).collect())
     }
 
     /// Processes backfill messages and returns those to send. `live_peers` lists the live peers.
-    fn handle_peer_history_messages(
+    fn handle_backfill_messages(
         &mut self,
         now: Timestamp,
         local_id: NodeId,
         live_peers: impl FnOnce() -> Vec<NodeId>,
     ) -> Vec<(NodeId, BackfillMessage)> {
         let (mut outgoing, mut reply_count) = (Vec::new(), 0);
-        while let Ok((peer, message)) = self.peer_history_receiver.try_recv() {
+        while let Ok((peer, message)) = self.backfill_receiver.try_recv() {
             outgoing.extend(
                 self.history
                     .handle_backfill_message(now, peer, &message, &mut reply_count)
@@ -147,14 +147,14 @@ fn load(path: &Path) -> io::Result<Option<HistoryFile>> {
     file.transpose().map_err(|_| io::Error::other(RestoreError::Damaged))
 }
 
-fn restore_history(now: Timestamp, path: &Path, empty: History) -> io::Result<History> {
-    let Some(file) = load(path)? else { return Ok(empty) };
+fn restore_history(now: Timestamp, path: &Path, empty_history: History) -> io::Result<History> {
+    let Some(file) = load(path)? else { return Ok(empty_history) };
     let now_seconds = clock::wall_seconds();
     if now_seconds < file.wall_seconds {
         let seconds_behind = file.wall_seconds - now_seconds;
         warn!("the clock is {seconds_behind} s behind {}; treating that history as just saved", path.display());
     }
-    empty
+    empty_history
         .restore_from_bytes(now, &file.past, Duration::from_secs(now_seconds.saturating_sub(file.wall_seconds)))
         .map_err(io::Error::other)
 }

@@ -35,9 +35,9 @@ impl HistorySampleSender {
 
     /// Never blocks. If the client thread has stalled, the history gets a gap.
     pub fn send(&mut self, sample: HistorySample) {
-        let missed_steps = sample.taken_at.since(self.next_sample_time).as_secs() / STEP_DURATION.as_secs();
+        let missed_intervals = sample.taken_at.since(self.next_sample_time).as_secs() / STEP_DURATION.as_secs();
         self.next_sample_time =
-            self.next_sample_time.after(Duration::from_secs((missed_steps + 1) * STEP_DURATION.as_secs()));
+            self.next_sample_time.after(Duration::from_secs((missed_intervals + 1) * STEP_DURATION.as_secs()));
         if self.samples.sender.try_send(sample).is_ok() {
             self.samples.waker.wake();
         }

@@ -35,8 +35,8 @@ fn rename_unreadable_file(path: &Path) -> io::Result<()> {
         name.push(format!(".unreadable.{number}"));
         name
     });
-    let free_name = names.find(|name| fs::symlink_metadata(name).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
-    fs::rename(path, &free_name)?;
-    warn!("kept the unreadable file as {}", Path::new(&free_name).display());
+    let unused_path = names.find(|name| fs::symlink_metadata(name).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
+    fs::rename(path, &unused_path)?;
+    warn!("kept the unreadable file as {}", Path::new(&unused_path).display());
     Ok(())
 }

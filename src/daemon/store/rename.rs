@@ -21,16 +21,16 @@ pub(crate) fn move_state_from_old_host_name(dir: &Path, client_port: u16) {
     let candidates: Vec<PathBuf> = siblings
         .flatten()
         .map(|entry| entry.path())
-        .filter(|other| is_same_name_with_domain(dir, other) || is_same_name_with_domain(other, dir))
+        .filter(|other| is_domain_qualified_form(dir, other) || is_domain_qualified_form(other, dir))
         .filter(|other| has_state(other) && !history::is_from_other_machine(&other.join(&history)))
         .collect();
-    let previous = match &candidates[..] {
+    let previous_dir = match &candidates[..] {
         [] => return,
-        [previous] => previous,
+        [previous_dir] => previous_dir,
         _ => return warn!("not restoring history or drain: cannot tell which of {candidates:?} belongs to this host"),
     };
-    for name in [&drain, &history].into_iter().filter(|name| previous.join(name).exists()) {
-        let (from, to) = (previous.join(name), dir.join(name));
+    for name in [&drain, &history].into_iter().filter(|name| previous_dir.join(name).exists()) {
+        let (from, to) = (previous_dir.join(name), dir.join(name));
         match atomic_file::create_parent_dirs(&to).and_then(|()| fs::rename(&from, &to)) {
             Ok(()) => info!("the host name changed: moved {} to {}", from.display(), to.display()),
             Err(error) => warn!("cannot move {} to {}: {error}", from.display(), to.display()),
@@ -39,7 +39,7 @@ pub(crate) fn move_state_from_old_host_name(dir: &Path, client_port: u16) {
 }
 
 /// Whether the name of `long` is the name of `short` followed by a domain.
-fn is_same_name_with_domain(short: &Path, long: &Path) -> bool {
+fn is_domain_qualified_form(short: &Path, long: &Path) -> bool {
     let parts = long.file_name().and_then(|name| name.to_str()?.split_once('.'));
     parts.is_some_and(|(host, _)| short.file_name().is_some_and(|name| name == host))
 }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_files_are_moved_only_from_old_name_of_same_host() {
+    fn state_files_move_when_host_name_gains_or_loses_domain() {
         for (old, new, should_move) in
             [("n1", "n1.a.edu", true), ("n1.a.edu", "n1", true), ("n1.a.edu", "n1.b.edu", false), ("n1", "n10", false)]
         {

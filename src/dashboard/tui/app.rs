@@ -36,7 +36,7 @@ type PollResult = Result<(HostTable, LoadTrendByHost, Option<Result<Arc<JobList>
 
 /// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
-    let (updates, refresh) = start_polling(query.clone(), screen.listing.view, interval.max(REDRAW_INTERVAL))?;
+    let (updates, refresh_sender) = start_polling(query.clone(), screen.listing.view, interval.max(REDRAW_INTERVAL))?;
     let mut app = App { screen, query, client, terminal: RawTerminal::open()?, host_history_text: String::new() };
     loop {
         updates.try_iter().for_each(|update| app.update(update));
@@ -57,7 +57,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             EventLoopAction::Quit => return Ok(()),
             EventLoopAction::Refresh => {}
             EventLoopAction::Suspend => app.terminal.run_with_terminal_restored(|| raise(Signal::SIGTSTP))??,
-            EventLoopAction::Details(name) => app.load_host_details(name),
+            EventLoopAction::ShowDetails(name) => app.load_host_details(name),
             EventLoopAction::Login(name) => app.run_subcommand("ssh", &[format!("--host={name}")])?,
             EventLoopAction::Drain(names, reason) => {
                 app.run_subcommand("drain", &[names, vec![format!("--reason={reason}")]].concat())?
@@ -70,7 +70,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
                 };
             }
         }
-        let _ = refresh.send(app.screen.listing.view);
+        let _ = refresh_sender.send(app.screen.listing.view);
     }
 }
 
@@ -81,12 +81,12 @@ fn start_polling(
     interval: Duration,
 ) -> io::Result<(Receiver<PollResult>, Sender<View>)> {
     let (sender, updates) = channel::bounded(1);
-    let (refresh, requests) = channel::unbounded();
+    let (refresh_sender, requests) = channel::unbounded();
     let (mut trends, mut own_gpus, mut jobs) = (TrendCache::new(), OwnGpus::new(), JobListCache::new(JobScope::All));
     let mut fetch = move |view: View| -> PollResult {
         let mut table = query.fetch_host_table()?.table;
         if view == View::Gpus {
-            own_gpus.add_name(&query, &mut table)?;
+            own_gpus.add_user_name(&query, &mut table)?;
         }
         down_hosts::append_expired_hosts(&query, &mut table);
         Ok((table, trends.fetch(&query).unwrap_or_default(), (view == View::Jobs).then(|| jobs.fetch(&query))))
@@ -96,7 +96,7 @@ fn start_polling(
             view = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(view);
         }
     })?;
-    Ok((updates, refresh))
+    Ok((updates, refresh_sender))
 }
 
 struct App<'a> {

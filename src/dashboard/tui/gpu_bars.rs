@@ -3,7 +3,7 @@
 use ratatui::text::{Line, Span};
 
 use super::listing::{Listing, Row};
-use super::table::{BAR_WIDTH, NARROW_BAR_WIDTH, Theme, usage_style};
+use super::table::{BAR_WIDTH, NARROW_BAR_WIDTH, Theme, usage_colour_style};
 use crate::cli::render::gpus::GpuRow;
 
 /// The position and size of the bars.
@@ -20,11 +20,11 @@ impl<'a> GpuBars<'a> {
         let heading = listing.gpu_heading.as_str();
         let lengths = listing.rows.iter().map(|row| if let Row::Gpu { text, .. } = row { text.len() } else { 0 });
         let table_width = lengths.fold(heading.len(), usize::max);
-        let fits = |width: &usize| table_width + 2 * (width + 1) <= available_width;
+        let bars_fit = |width: &usize| table_width + 2 * (width + 1) <= available_width;
         // Both columns are aligned to the right.
         let column_end_offsets =
             ["MEMORY", "UTIL"].map(|title| heading.find(title).map_or(0, |start| start + title.len()));
-        Self { heading, column_end_offsets, width: [BAR_WIDTH, NARROW_BAR_WIDTH].into_iter().find(fits) }
+        Self { heading, column_end_offsets, width: [BAR_WIDTH, NARROW_BAR_WIDTH].into_iter().find(bars_fit) }
     }
 
     pub fn heading(&self) -> String {
@@ -41,7 +41,7 @@ impl<'a> GpuBars<'a> {
             gpu.utilization_percent.map(|percent| f64::from(percent) / 100.0),
         ];
         self.insert_bars(text, |column, width| match fractions[column] {
-            Some(fraction) => Span::styled(theme.bar(fraction, width), usage_style(fraction, theme)),
+            Some(fraction) => Span::styled(theme.bar(fraction, width), usage_colour_style(fraction, theme)),
             None => Span::raw(" ".repeat(width)),
         })
     }

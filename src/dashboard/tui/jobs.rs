@@ -17,10 +17,10 @@ use crate::model::HostName;
 use crate::model::job::{JobList, JobState, JobSummary};
 
 /// The totals take at most this part of the screen.
-const TOTALS_HEIGHT_DIVISOR: usize = 3;
+const TOTALS_PANE_HEIGHT_DIVISOR: usize = 3;
 
 /// The columns by which Left and Right move the jobs.
-const SIDEWAYS_STEP: usize = 20;
+const HORIZONTAL_SCROLL_STEP: usize = 20;
 
 /// The job list and its text.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub(crate) struct JobsView {
     /// For each job, whether it waits.
     is_waiting: Vec<bool>,
     /// The typed filter and the number of host filters for which the text was made.
-    rendered_filters: Option<(String, usize)>,
+    last_rendered_filters: Option<(String, usize)>,
     first_row: usize,
     first_column: usize,
     page_height: usize,
@@ -45,15 +45,15 @@ pub(crate) struct JobsView {
 impl JobsView {
     /// Replaces the data, keeping the scroll position.
     pub fn update(&mut self, list: Result<Arc<JobList>, String>) {
-        let is_same = matches!((&self.list, &list), (Some(Ok(old)), Ok(new)) if Arc::ptr_eq(old, new));
-        self.rendered_filters.take_if(|_| !is_same);
+        let is_same_list = matches!((&self.list, &list), (Some(Ok(old)), Ok(new)) if Arc::ptr_eq(old, new));
+        self.last_rendered_filters.take_if(|_| !is_same_list);
         self.list = Some(list);
     }
 
     pub(super) fn scroll(&mut self, key: KeyCode) {
         match key {
-            KeyCode::Left => self.first_column = self.first_column.saturating_sub(SIDEWAYS_STEP),
-            KeyCode::Right => self.first_column += SIDEWAYS_STEP,
+            KeyCode::Left => self.first_column = self.first_column.saturating_sub(HORIZONTAL_SCROLL_STEP),
+            KeyCode::Right => self.first_column += HORIZONTAL_SCROLL_STEP,
             _ => {
                 self.first_row = self.first_row.saturating_add_signed(scroll_delta(key, self.page_height).unwrap_or(0))
             }
@@ -76,14 +76,14 @@ impl JobsView {
         let (plain, bold) = (Style::new(), Style::new().add_modifier(Modifier::BOLD));
         let mut lines = vec![(self.title.as_str(), plain)];
         lines.extend(wrap(&self.notices, width).into_iter().map(|line| (line, theme.foreground(Color::Yellow))));
-        let shown_totals = self.totals.len().min((height / TOTALS_HEIGHT_DIVISOR).max(2));
-        let more_users = format!("({} more users)", self.totals.len() - shown_totals);
+        let visible_total_lines = self.totals.len().min((height / TOTALS_PANE_HEIGHT_DIVISOR).max(2));
+        let more_users_text = format!("({} more users)", self.totals.len() - visible_total_lines);
         if let (Some((heading, totals)), Some(jobs_heading)) =
-            (self.totals[..shown_totals].split_first(), self.jobs.first())
+            (self.totals[..visible_total_lines].split_first(), self.jobs.first())
         {
             lines.extend([("", plain), (heading.as_str(), bold)]);
             lines.extend(totals.iter().map(|line| (line.as_str(), plain)));
-            lines.push((if shown_totals < self.totals.len() { &more_users } else { "" }, plain));
+            lines.push((if visible_total_lines < self.totals.len() { &more_users_text } else { "" }, plain));
             lines.push((skip_chars(jobs_heading, first_column), bold));
         }
         self.page_height = height.saturating_sub(lines.len());
@@ -101,22 +101,22 @@ impl JobsView {
     /// Makes the text if the data or the filters have changed. Host filters select among the running jobs only.
     fn render(&mut self, listing: &Listing) {
         let filters = Some((listing.search.trim().to_lowercase(), listing.filters.len()));
-        if self.rendered_filters == filters {
+        if self.last_rendered_filters == filters {
             return;
         }
         let list = match &self.list {
             Some(Ok(list)) => Arc::clone(list),
             _ => Arc::default(),
         };
-        let is_selected = |host: &&_| listing.filters.iter().all(|filter| filter.evaluate(host) == Some(true));
+        let passes_host_filters = |host: &&_| listing.filters.iter().all(|filter| filter.evaluate(host) == Some(true));
         let hosts: BTreeSet<&HostName> =
-            listing.table.hosts.iter().filter(is_selected).map(|host| &host.name).collect();
+            listing.table.hosts.iter().filter(passes_host_filters).map(|host| &host.name).collect();
         let is_on_selected_host = |job: &JobSummary| {
             listing.filters.is_empty() || job.hosts.is_empty() || job.hosts.iter().any(|host| hosts.contains(host))
         };
         let text = filters.as_ref().map_or("", |(text, _)| text);
-        let matching = list.jobs.iter().filter(|job| is_on_selected_host(job) && matches_text(job, text));
-        let rows: Vec<JobRow<'_>> = matching.map(JobRow::from).collect();
+        let matching_jobs = list.jobs.iter().filter(|job| is_on_selected_host(job) && matches_text(job, text));
+        let rows: Vec<JobRow<'_>> = matching_jobs.map(JobRow::from).collect();
 
         let lines = |table: String| table.lines().map(str::to_owned).collect();
         self.totals = lines(jobs::format_totals(&jobs::totals_by_user(&rows), ColourStyle::Plain));
@@ -134,7 +134,7 @@ impl JobsView {
             }
             Some(Ok(_)) => format!("{} job{}: {counts}", rows.len(), if rows.len() == 1 { "" } else { "s" }),
         };
-        self.rendered_filters = filters;
+        self.last_rendered_filters = filters;
     }
 }
 

@@ -83,15 +83,15 @@ pub(crate) struct Listing {
     /// For each host, whether the typed filter selects all of its GPUs.
     search_matches: Vec<bool>,
     /// The indices of all hosts in name order.
-    indices_by_name: Vec<usize>,
+    host_indices_by_name: Vec<usize>,
     /// The indices of the hosts that match the filters.
-    pub matching_indices: Vec<usize>,
+    pub matching_host_indices: Vec<usize>,
     pub rows: Vec<Row>,
     pub gpu_heading: String,
     /// The selected row.
     pub cursor: usize,
     /// Its host and the offset among that host's rows, which the cursor follows when rows move.
-    selected_host_and_row_offset: Option<(NodeId, usize)>,
+    selection_anchor: Option<(NodeId, usize)>,
     pub tagged_hosts: BTreeSet<NodeId>,
 }
 
@@ -109,12 +109,12 @@ impl Listing {
             search: String::new(),
             search_error: None,
             search_matches: Vec::new(),
-            indices_by_name: Vec::new(),
-            matching_indices: Vec::new(),
+            host_indices_by_name: Vec::new(),
+            matching_host_indices: Vec::new(),
             rows: Vec::new(),
             gpu_heading: String::new(),
             cursor: 0,
-            selected_host_and_row_offset: None,
+            selection_anchor: None,
             tagged_hosts: BTreeSet::new(),
         };
         listing.sort_indices_by_name();
@@ -132,7 +132,7 @@ impl Listing {
     /// Sorts by `sort`, or reverses the order if that is the current key.
     pub fn sort_by(&mut self, sort: SortKey) {
         self.is_reversed = self.sort == sort && !self.is_reversed;
-        (self.sort, self.selected_host_and_row_offset) = (sort, None);
+        (self.sort, self.selection_anchor) = (sort, None);
         self.refresh_rows_and_cursor();
     }
 
@@ -157,12 +157,12 @@ impl Listing {
 
     /// Groups by `label`. Fails if no host has it.
     pub fn group_by(&mut self, label: &str) -> Result<(), String> {
-        let (label, known) = (label.strip_prefix("label.").unwrap_or(label), Vec::from_iter(self.labels()));
-        let Some(key) = known.iter().find(|key| key.eq_ignore_ascii_case(label)) else {
-            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(format!("no host has the label '{}' (known labels: {known})", label.escape_debug()));
+        let (label, known_labels) = (label.strip_prefix("label.").unwrap_or(label), Vec::from_iter(self.labels()));
+        let Some(key) = known_labels.iter().find(|key| key.eq_ignore_ascii_case(label)) else {
+            let known_labels = if known_labels.is_empty() { "none".to_owned() } else { known_labels.join(", ") };
+            return Err(format!("no host has the label '{}' (known labels: {known_labels})", label.escape_debug()));
         };
-        (self.group, self.selected_host_and_row_offset) = (Some((*key).to_owned()), None);
+        (self.group, self.selection_anchor) = (Some((*key).to_owned()), None);
         self.refresh_rows_and_cursor();
         Ok(())
     }
@@ -170,7 +170,7 @@ impl Listing {
     /// Groups by the next label, or by none after the last.
     pub fn group_by_next_label(&mut self) {
         let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
-        (self.group, self.selected_host_and_row_offset) = (next, None);
+        (self.group, self.selection_anchor) = (next, None);
         self.refresh_rows_and_cursor();
     }
 
@@ -190,7 +190,7 @@ impl Listing {
             Some(Row::Group { .. }) => row + 1,
             _ => row,
         };
-        self.selected_host_and_row_offset = self
+        self.selection_anchor = self
             .selected()
             .map(|host| (host.id, self.row_indices_of_host(host.id).take_while(|row| *row < self.cursor).count()));
     }
@@ -220,10 +220,10 @@ impl Listing {
     /// Starts from the previous order, which a refresh rarely changes, so this usually takes one pass.
     fn sort_indices_by_name(&mut self) {
         let hosts = &self.table.hosts;
-        if self.indices_by_name.len() != hosts.len() {
-            self.indices_by_name = (0..hosts.len()).collect();
+        if self.host_indices_by_name.len() != hosts.len() {
+            self.host_indices_by_name = (0..hosts.len()).collect();
         }
-        self.indices_by_name.sort_by(|a, b| {
+        self.host_indices_by_name.sort_by(|a, b| {
             let (a, b) = (&hosts[*a], &hosts[*b]);
             natural_order(a.name.as_str(), b.name.as_str()).then(a.id.cmp(&b.id))
         });
@@ -238,9 +238,7 @@ impl Listing {
         }
         self.filter_and_sort();
         self.build_rows();
-        let row = self
-            .selected_host_and_row_offset
-            .and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
+        let row = self.selection_anchor.and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
         self.select(row.unwrap_or(0));
     }
 
@@ -264,21 +262,21 @@ impl Listing {
             (search_matches[*index] || has_matching_gpu(&hosts[*index]))
                 && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
         };
-        self.matching_indices = self.indices_by_name.iter().copied().filter(is_match).collect();
+        self.matching_host_indices = self.host_indices_by_name.iter().copied().filter(is_match).collect();
         self.search_matches = search_matches;
         // The sorts are stable, so names break ties.
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
-        self.matching_indices.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
+        self.matching_host_indices.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
         if self.sort == SortKey::Best {
             let ranking =
                 rank(hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 0);
             let ranks: BTreeMap<NodeId, usize> =
                 ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
-            self.matching_indices
+            self.matching_host_indices
                 .sort_by_cached_key(|index| ranks.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
         }
         if self.is_reversed {
-            self.matching_indices.reverse();
+            self.matching_host_indices.reverse();
         }
     }
 
@@ -290,28 +288,29 @@ impl Listing {
             rows.retain(|gpu| self.search_matches[*index] || matches_gpu_state_or_user(gpu, &text));
             rows
         };
-        let group_value = |index: &usize| {
+        let group_label_value = |index: &usize| {
             hosts[*index]
                 .labels
                 .iter()
                 .find(|label| Some(label.key()) == self.group.as_deref())
                 .map(|label| label.value())
         };
-        let mut listed = self.matching_indices.clone();
-        listed.retain(|index| self.view == View::Hosts || !gpu_rows(index).is_empty());
-        listed.sort_by(|a, b| match (group_value(a), group_value(b)) {
+        let mut listed_indices = self.matching_host_indices.clone();
+        listed_indices.retain(|index| self.view == View::Hosts || !gpu_rows(index).is_empty());
+        listed_indices.sort_by(|a, b| match (group_label_value(a), group_label_value(b)) {
             (Some(a), Some(b)) => natural_order(a, b).then(a.cmp(b)),
             (a, b) => a.is_none().cmp(&b.is_none()),
         });
         // One table for all groups keeps the columns aligned.
-        let gpu_table = gpus::format_table(&listed.iter().flat_map(gpu_rows).collect::<Vec<_>>(), ColourStyle::Plain);
+        let gpu_table =
+            gpus::format_table(&listed_indices.iter().flat_map(gpu_rows).collect::<Vec<_>>(), ColourStyle::Plain);
         let mut lines = gpu_table.lines().map(str::to_owned);
         self.gpu_heading = lines.next().unwrap_or_default();
         self.rows.clear();
-        for group in listed.chunk_by(|a, b| group_value(a) == group_value(b)) {
+        for group in listed_indices.chunk_by(|a, b| group_label_value(a) == group_label_value(b)) {
             if let Some(key) = &self.group {
                 let title =
-                    group_value(&group[0]).map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"));
+                    group_label_value(&group[0]).map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"));
                 self.rows.push(Row::Group { title, hosts: group.to_vec() });
             }
             for &host in group {

@@ -14,7 +14,7 @@ use crate::model::{HostName, Timestamp};
 use crate::scheduler::placement::Filter;
 
 /// At most one in this many hosts can be drained at once, which limits the damage of a mistake.
-const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
+const DRAIN_LIMIT_DIVISOR: usize = 5;
 
 /// The totals and the column headings.
 const HEADER_LINES: u16 = 2;
@@ -52,7 +52,7 @@ pub(super) enum EventLoopAction {
     Suspend,
     Refresh,
     Login(HostName),
-    Details(HostName),
+    ShowDetails(HostName),
     /// A file name and the hosts to write.
     Write(String, Vec<String>),
     /// The hosts and the reason.
@@ -142,12 +142,12 @@ impl Screen {
             | (InputMode::Filter, KeyCode::Enter)
             | (InputMode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
             (InputMode::Filter, _) => {
-                self.listing.set_search(edit_text_with_key(self.listing.search.clone(), code));
+                self.listing.set_search(apply_key_to_input(self.listing.search.clone(), code));
                 self.mode = InputMode::Filter;
             }
-            (InputMode::Write(names, file), _) => self.mode = InputMode::Write(names, edit_text_with_key(file, code)),
+            (InputMode::Write(names, file), _) => self.mode = InputMode::Write(names, apply_key_to_input(file, code)),
             (InputMode::Drain(names, reason), _) => {
-                self.mode = InputMode::Drain(names, edit_text_with_key(reason, code))
+                self.mode = InputMode::Drain(names, apply_key_to_input(reason, code))
             }
             (InputMode::Pager(mut pager, name), _) => {
                 pager.scroll(code);
@@ -193,7 +193,7 @@ impl Screen {
             KeyCode::Char('s') => {
                 if let Some(name) = selected {
                     self.mode = InputMode::Pager(Pager::default(), Some(name.clone()));
-                    return EventLoopAction::Details(name);
+                    return EventLoopAction::ShowDetails(name);
                 }
             }
             KeyCode::Char('d' | 'u') if self.is_readonly => self.status_message = "disabled by --readonly".to_owned(),
@@ -201,7 +201,7 @@ impl Screen {
                 self.status_message = "no host is selected".to_owned()
             }
             KeyCode::Char('w') => self.mode = InputMode::Write(targets, "hosts".to_owned()),
-            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / HOSTS_PER_ALLOWED_DRAIN).max(1) => {
+            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / DRAIN_LIMIT_DIVISOR).max(1) => {
                 self.status_message = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
             }
             KeyCode::Char('d') => self.mode = InputMode::Drain(targets, String::new()),
@@ -294,7 +294,7 @@ impl Screen {
                 let cursor = self.listing.cursor;
                 self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
                 self.first_row = self.first_row.min(self.listing.rows.len().saturating_sub(height));
-                let totals = table::format_totals(&self.listing, &self.listing.matching_indices);
+                let totals = table::format_totals(&self.listing, &self.listing.matching_host_indices);
                 draw_line(buffer, area.y, &totals, Modifier::empty());
                 table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
             }
@@ -309,10 +309,10 @@ impl Screen {
 
     /// The active filters and their error, or nothing if there are none.
     fn filter_status_text(&self) -> String {
-        let Listing { filters, search, search_error, matching_indices: matching, table, .. } = &self.listing;
-        let typed = if matches!(self.mode, InputMode::Filter) { format!("{search}_") } else { search.clone() };
+        let Listing { filters, search, search_error, matching_host_indices: matching, table, .. } = &self.listing;
+        let search_text = if matches!(self.mode, InputMode::Filter) { format!("{search}_") } else { search.clone() };
         let parts: Vec<&str> =
-            filters.iter().map(Filter::text).chain([&*typed]).filter(|text| !text.is_empty()).collect();
+            filters.iter().map(Filter::text).chain([&*search_text]).filter(|text| !text.is_empty()).collect();
         match search_error {
             _ if parts.is_empty() => String::new(),
             _ if self.listing.view == View::Jobs => format!("Filter: {}\n", parts.join("; ")),
@@ -350,7 +350,7 @@ impl Screen {
 }
 
 /// Applies `key` to a line of input.
-fn edit_text_with_key(mut text: String, key: KeyCode) -> String {
+fn apply_key_to_input(mut text: String, key: KeyCode) -> String {
     match key {
         KeyCode::Backspace => drop(text.pop()),
         KeyCode::Char(char) => text.push(char),

@@ -37,8 +37,8 @@ impl Theme {
 
     pub(super) fn bar(self, fraction: f64, width: usize) -> String {
         let (full, empty) = if self.ascii { ("#", ".") } else { ("█", "░") };
-        let filled = ((fraction * width as f64).round() as usize).min(width);
-        full.repeat(filled) + &empty.repeat(width - filled)
+        let filled_width = ((fraction * width as f64).round() as usize).min(width);
+        full.repeat(filled_width) + &empty.repeat(width - filled_width)
     }
 }
 
@@ -48,12 +48,12 @@ pub(crate) enum Column {
     Name,
     State,
     Load,
-    Trend,
+    LoadTrend,
     Memory,
     Gpus,
     Users,
     Age,
-    Pending,
+    PendingJobs,
     Uptime,
     Labels,
     DrainReason,
@@ -65,13 +65,13 @@ impl Column {
             Self::Name => "NAME",
             Self::State => "STATE",
             Self::Load => "LOAD/CORES",
-            Self::Trend => "LOAD, LAST 10 MIN",
+            Self::LoadTrend => "LOAD, LAST 10 MIN",
             Self::DrainReason => "DRAIN REASON",
             Self::Memory => "MEM USED",
             Self::Gpus => "GPUS FREE",
             Self::Users => "USERS",
             Self::Age => "AGE",
-            Self::Pending => "PENDING",
+            Self::PendingJobs => "PENDING",
             Self::Uptime => "UPTIME",
             Self::Labels => "LABELS",
         }
@@ -86,7 +86,7 @@ impl Column {
             Self::Gpus => Some(SortKey::Gpus),
             Self::Users => Some(SortKey::Users),
             Self::Age => Some(SortKey::Age),
-            Self::State | Self::Pending | Self::Uptime | Self::Labels | Self::Trend | Self::DrainReason => None,
+            Self::State | Self::PendingJobs | Self::Uptime | Self::Labels | Self::LoadTrend | Self::DrainReason => None,
         }
     }
 }
@@ -115,9 +115,9 @@ const TAG_MARKER_WIDTH: usize = 2;
 pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     let hosts = &listing.table.hosts;
     let longest_name = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
-    let widest =
+    let max_text_width =
         |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
-    let (reason, labels) = (widest(drain_reason), widest(labels));
+    let (reason, labels) = (max_text_width(drain_reason), max_text_width(labels));
     let bar = if width < MAIN_COLUMNS_WIDTH + longest_name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX) {
         NARROW_BAR_WIDTH
     } else {
@@ -134,25 +134,25 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
         (Column::Memory, bar + 5, true),
         (Column::Gpus, 9, has_gpus),
         (Column::Users, 5, has_users),
-        (Column::Trend, TREND_POINTS, width >= WIDE_LAYOUT_WIDTH_MIN && !listing.trends.is_empty()),
+        (Column::LoadTrend, TREND_POINTS, width >= WIDE_LAYOUT_WIDTH_MIN && !listing.trends.is_empty()),
         (
             Column::DrainReason,
             reason.max(Column::DrainReason.heading().len()).min(width / 5),
             width >= WIDE_LAYOUT_WIDTH_MIN && reason > 0,
         ),
-        (Column::Pending, 7, true),
+        (Column::PendingJobs, 7, true),
         (Column::Uptime, 13, true),
         (Column::Labels, labels.clamp(Column::Labels.heading().len(), LABELS_WIDTH_MAX), labels > 0),
     ];
-    let (mut remaining, mut shown) = (width.saturating_sub(TAG_MARKER_WIDTH), Vec::new());
+    let (mut remaining, mut shown_columns) = (width.saturating_sub(TAG_MARKER_WIDTH), Vec::new());
     for (column, width, is_enabled) in candidates {
-        if is_enabled && (remaining > width || shown.is_empty()) {
-            shown.push((column, width));
+        if is_enabled && (remaining > width || shown_columns.is_empty()) {
+            shown_columns.push((column, width));
             remaining = remaining.saturating_sub(width + 1);
         }
     }
-    shown.sort_unstable();
-    shown
+    shown_columns.sort_unstable();
+    shown_columns
 }
 
 /// The column at position `x`.
@@ -253,14 +253,14 @@ pub(crate) fn render_as_text(listing: &Listing, width: u16, theme: Theme) -> Str
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     draw(listing, listing.fetched_at, 0, buffer.area, theme, &mut buffer);
     let lines: String = (0..height).map(|y| line_to_text(&buffer, y, theme) + "\n").collect();
-    format!("{}\n{lines}", format_totals(listing, &listing.matching_indices))
+    format!("{}\n{lines}", format_totals(listing, &listing.matching_host_indices))
 }
 
 /// One line of `buffer` as text, with ANSI colours if enabled.
 fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
     let cells = (0..buffer.area.width).map(|x| &buffer[(x, y)]);
     let used_width = cells.clone().map(|cell| cell.symbol()).collect::<String>().trim_end().chars().count();
-    let (mut text, mut last_code) = (String::new(), "");
+    let (mut text, mut last_ansi_code) = (String::new(), "");
     for cell in cells.take(used_width) {
         let code = match (cell.fg, cell.modifier.contains(Modifier::BOLD)) {
             _ if !theme.colours || cell.symbol() == " " => "",
@@ -271,13 +271,13 @@ fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
             (_, true) => "1",
             (_, false) => "",
         };
-        if code != last_code {
+        if code != last_ansi_code {
             text += &if code.is_empty() { "\x1b[0m".to_owned() } else { format!("\x1b[{code}m") };
-            last_code = code;
+            last_ansi_code = code;
         }
         text += cell.symbol();
     }
-    if last_code.is_empty() { text } else { text + "\x1b[0m" }
+    if last_ansi_code.is_empty() { text } else { text + "\x1b[0m" }
 }
 
 /// Draws `text` if its position is on screen.
@@ -290,7 +290,7 @@ pub(super) fn draw_text(buffer: &mut Buffer, x: u16, y: u16, text: &str, width: 
 /// Aligns numbers to the right.
 fn align_cell_text(column: Column, text: &str, width: usize) -> String {
     match column {
-        Column::Gpus | Column::Users | Column::Age | Column::Pending | Column::Uptime => format!("{text:>width$}"),
+        Column::Gpus | Column::Users | Column::Age | Column::PendingJobs | Column::Uptime => format!("{text:>width$}"),
         _ => format!("{text:width$}"),
     }
 }
@@ -308,13 +308,13 @@ fn cell(
     match column {
         Column::Name => plain(host.name.to_string()),
         Column::State => state_cell(host, theme),
-        Column::Trend => {
+        Column::LoadTrend => {
             let loads = listing.trends.get(host.name.as_str()).into_iter().flatten();
             plain(loads.map(|load| theme.sparkline_char(*load)).collect())
         }
         Column::DrainReason => plain(drain_reason(host)),
         Column::Load if is_down => plain(format!("seen {} ago", format_short_duration(listing.age_seconds(now, host)))),
-        Column::Memory | Column::Gpus | Column::Users | Column::Pending | Column::Uptime if is_down => {
+        Column::Memory | Column::Gpus | Column::Users | Column::PendingJobs | Column::Uptime if is_down => {
             plain(String::new())
         }
         Column::Load => {
@@ -322,7 +322,7 @@ fn cell(
             let fraction = f64::from(load) / 100.0 / f64::from(cores.max(1));
             (
                 format!("{} {:.1}/{cores}", theme.bar(fraction, width - 11), f64::from(load) / 100.0),
-                usage_style(fraction, theme),
+                usage_colour_style(fraction, theme),
             )
         }
         Column::Memory => {
@@ -330,7 +330,10 @@ fn cell(
                 return plain("?".to_owned());
             };
             let fraction = 1.0 - f64::from(free) / f64::from(total.max(1));
-            (format!("{} {:3.0}%", theme.bar(fraction, width - 5), fraction * 100.0), usage_style(fraction, theme))
+            (
+                format!("{} {:3.0}%", theme.bar(fraction, width - 5), fraction * 100.0),
+                usage_colour_style(fraction, theme),
+            )
         }
         Column::Gpus => match Gpus::from_host(host) {
             None => plain("?".to_owned()),
@@ -348,7 +351,7 @@ fn cell(
             format!("{console}{}", presence.users)
         })),
         Column::Age => plain(format_short_duration(listing.age_seconds(now, host))),
-        Column::Pending => plain(units::format_hundredths(host.pending_hundredths.into())),
+        Column::PendingJobs => plain(units::format_hundredths(host.pending_hundredths.into())),
         Column::Uptime => plain(host.uptime_seconds.map_or("?".to_owned(), units::format_duration)),
         Column::Labels => plain(labels(host)),
     }
@@ -377,7 +380,7 @@ fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
     (text.to_owned(), colour.map_or(Style::new(), |colour| theme.foreground(colour)))
 }
 
-pub(super) fn usage_style(fraction: f64, theme: Theme) -> Style {
+pub(super) fn usage_colour_style(fraction: f64, theme: Theme) -> Style {
     theme.foreground(match fraction {
         fraction if fraction < 0.5 => Color::Green,
         fraction if fraction < 0.9 => Color::Yellow,

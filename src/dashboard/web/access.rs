@@ -69,12 +69,12 @@ impl AccessPolicy {
 
 /// The server that a request addresses (RFC 9112, section 3.2). Only HTTP/1.0 may omit it.
 fn request_authority(request: &Parts) -> Result<Option<Authority>, Reply> {
-    let invalid = || Reply::error(StatusCode::BAD_REQUEST, "the request needs exactly one valid Host header");
+    let bad_host_header = || Reply::error(StatusCode::BAD_REQUEST, "the request needs exactly one valid Host header");
     let mut headers = request.headers.get_all(HOST).iter();
     let header = match (headers.next(), headers.next()) {
-        (Some(host), None) => Some(Authority::try_from(host.as_bytes()).map_err(|_| invalid())?),
+        (Some(host), None) => Some(Authority::try_from(host.as_bytes()).map_err(|_| bad_host_header())?),
         (None, _) if request.version == Version::HTTP_10 => None,
-        _ => return Err(invalid()),
+        _ => return Err(bad_host_header()),
     };
     Ok(request.uri.authority().cloned().or(header))
 }
@@ -84,8 +84,8 @@ fn local_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     fn tokens(line: &str) -> Vec<&str> {
         line.split(['#', ';']).next().unwrap_or_default().split_whitespace().collect()
     }
-    let short = name.split('.').next().unwrap_or(name);
-    let mut names = vec![name.to_owned(), short.to_owned(), format!("{short}.local")];
+    let short_name = name.split('.').next().unwrap_or(name);
+    let mut names = vec![name.to_owned(), short_name.to_owned(), format!("{short_name}.local")];
     for line in hosts.lines().map(tokens) {
         if line.iter().skip(1).any(|alias| alias.eq_ignore_ascii_case(name)) {
             names.extend(line[1..].iter().map(|alias| (*alias).to_owned()));
@@ -93,7 +93,7 @@ fn local_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     }
     for line in resolv_conf.lines().map(tokens) {
         if let ["search" | "domain", domains @ ..] = &line[..] {
-            names.extend(domains.iter().map(|domain| format!("{short}.{domain}")));
+            names.extend(domains.iter().map(|domain| format!("{short_name}.{domain}")));
         }
     }
     names

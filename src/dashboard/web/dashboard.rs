@@ -61,8 +61,9 @@ pub(super) fn gpu_rows(host: &HostView, show_users: bool) -> Vec<GpuRow> {
 fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
     let drain_reason = drain_of(host).map(|drain| drain.reason);
     // A check that drains its host supplies the reason.
-    let others = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
-    let parts: Vec<String> = drain_reason.iter().cloned().chain(others).filter(|text| !text.is_empty()).collect();
+    let other_problems = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
+    let parts: Vec<String> =
+        drain_reason.iter().cloned().chain(other_problems).filter(|text| !text.is_empty()).collect();
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
@@ -80,7 +81,7 @@ pub(super) fn overview(
         // The last metrics of a host that is down would look current.
         let is_up = host.state.is_available();
         let presence = UserPresence::from_host(host).filter(|_| show_users && is_up);
-        let bytes = |mib: u32| u64::from(mib) << 20;
+        let mib_to_bytes = |mib: u32| u64::from(mib) << 20;
         let problems = Problem::list(host);
         HostSummary {
             name: host.name.as_str(),
@@ -91,10 +92,10 @@ pub(super) fn overview(
             age_seconds: host.age_hundredths / 100,
             load: host.load1_hundredths.filter(|_| is_up).map(|load| f64::from(load) / 100.0),
             cores: host.cores,
-            memory_free: host.memory_available_mib.filter(|_| is_up).map(bytes),
+            memory_free: host.memory_available_mib.filter(|_| is_up).map(mib_to_bytes),
             cores_unclaimed: QueueState::unclaimed_core_hundredths(host).unwrap_or(0) as f64 / 100.0,
-            memory_unclaimed: QueueState::unclaimed_memory_mib(host).map_or(0, bytes),
-            memory_total: host.memory_total_mib.map(bytes),
+            memory_unclaimed: QueueState::unclaimed_memory_mib(host).map_or(0, mib_to_bytes),
+            memory_total: host.memory_total_mib.map(mib_to_bytes),
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: presence.is_some_and(|presence| presence.console),
             severity: problems.first().map(|problem| problem.severity.as_str()),

@@ -16,9 +16,9 @@ const HOST_STATE_NAMES: [&str; 5] = ["fresh", "late", "suspect", "left", "dead"]
 
 /// False if this host may be on the small side of a partition. Hosts that shut down cleanly are no sign of one.
 fn is_in_majority_partition(table: &HostTable) -> bool {
-    let alive = table.hosts.iter().filter(|host| host.state.is_available()).count();
-    let expected = table.hosts.iter().filter(|host| host.state != HostState::Left).count();
-    !table.isolated && alive * 2 >= expected
+    let live_host_count = table.hosts.iter().filter(|host| host.state.is_available()).count();
+    let expected_host_count = table.hosts.iter().filter(|host| host.state != HostState::Left).count();
+    !table.isolated && live_host_count * 2 >= expected_host_count
 }
 
 /// The target list for `http_sd`. After an error, Prometheus keeps its previous list.
@@ -32,7 +32,7 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
     if state.is_some_and(|state| !HOST_STATE_NAMES.contains(&state)) {
         return Reply::error(StatusCode::BAD_REQUEST, &format!("state must be one of {}", HOST_STATE_NAMES.join(", ")));
     }
-    let target = |host: &HostView| {
+    let to_scrape_target = |host: &HostView| {
         let mut labels = Map::new();
         labels.insert("__meta_peermon_state".to_owned(), json!(host.state.as_str()));
         labels.insert("__meta_peermon_address".to_owned(), json!(host.address.to_string()));
@@ -43,7 +43,7 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
         json!({ "targets": [format!("{}:{port}", host.name)], "labels": labels })
     };
     let hosts = table.hosts.iter().filter(|host| state.is_none_or(|state| host.state.as_str() == state));
-    Reply::json(hosts.map(target).collect::<Value>().to_string())
+    Reply::json(hosts.map(to_scrape_target).collect::<Value>().to_string())
 }
 
 /// The agent check reply for `name`. Without a reply, HAProxy keeps the server's previous state.
@@ -63,6 +63,6 @@ pub(super) fn haproxy_agent_reply(table: &HostTable, name: &str) -> Option<Strin
         return Some("up 0% #not accepting work\n".to_owned());
     }
     let load = (f64::from(host.load1_hundredths?) + f64::from(host.pending_hundredths)) / 100.0;
-    let free = 100.0 * (1.0 - load / f64::from(host.cores?.max(1)));
-    Some(format!("up {}%\n", free.clamp(1.0, 100.0).round()))
+    let idle_percent = 100.0 * (1.0 - load / f64::from(host.cores?.max(1)));
+    Some(format!("up {}%\n", idle_percent.clamp(1.0, 100.0).round()))
 }

@@ -11,7 +11,7 @@ use hyper::{Response, StatusCode};
 use sha2::{Digest, Sha256};
 
 /// A shorter body fits in one packet anyway.
-const COMPRESS_MIN_BYTES: usize = 1_000;
+const COMPRESSIBLE_BODY_BYTES_MIN: usize = 1_000;
 
 /// Forbids inline code, other origins, and assigning strings to HTML sinks such as `innerHTML`.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
@@ -70,7 +70,7 @@ impl Reply {
                 body.clear();
             }
         }
-        if body.len() >= COMPRESS_MIN_BYTES && header_accepts_token(request, header::ACCEPT_ENCODING, "gzip") {
+        if body.len() >= COMPRESSIBLE_BODY_BYTES_MIN && header_accepts_token(request, header::ACCEPT_ENCODING, "gzip") {
             response = response.header(header::CONTENT_ENCODING, "gzip");
             body = gzip(&body);
         }
@@ -80,12 +80,12 @@ impl Reply {
 
 /// Whether an Accept-style header lists `token` with a weight above zero.
 pub(super) fn header_accepts_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
-    let is_zero_weight =
+    let is_zero_qvalue =
         |(key, weight): (&str, &str)| key.eq_ignore_ascii_case("q") && weight.parse::<f32>() == Ok(0.0);
     header_items(headers, name).any(|item| {
         let mut parts = item.split(';').map(str::trim);
         parts.next().is_some_and(|value| value.eq_ignore_ascii_case(token))
-            && !parts.filter_map(|parameter| parameter.split_once('=')).any(is_zero_weight)
+            && !parts.filter_map(|parameter| parameter.split_once('=')).any(is_zero_qvalue)
     })
 }
 

@@ -14,9 +14,9 @@ use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
 
 /// How long a request for jobs may delay the server's other requests. It is enough to find that a host is silent.
-const WAIT_MAX: Duration = Duration::from_secs(2);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-const SLOW_MESSAGE: &str = "the hosts are still sending their jobs; try again";
+const FETCH_TIMEOUT_MESSAGE: &str = "the hosts are still sending their jobs; try again";
 
 type FetchResult = Result<Arc<JobList>, String>;
 
@@ -35,7 +35,7 @@ impl JobSource {
         thread::Builder::new().name("jobs".to_owned()).spawn(move || {
             for () in request_receiver {
                 let list = cache.fetch(&query).map_err(|failure| failure.message);
-                let _ = result_sender.send(if show_users { list } else { list.map(without_names) });
+                let _ = result_sender.send(if show_users { list } else { list.map(anonymize_jobs) });
             }
         })?;
         Ok(Self { requests, results, is_fetching: false })
@@ -67,13 +67,13 @@ impl JobSource {
     /// A fetch that takes too long goes on. A later request gets its result from the cache.
     fn fetch(&mut self) -> FetchResult {
         if self.is_fetching && self.results.try_recv().is_err() {
-            return Err(SLOW_MESSAGE.to_owned());
+            return Err(FETCH_TIMEOUT_MESSAGE.to_owned());
         }
         // The thread ends only with the process.
         let _ = self.requests.send(());
-        let result = self.results.recv_timeout(WAIT_MAX);
+        let result = self.results.recv_timeout(FETCH_TIMEOUT);
         self.is_fetching = result.is_err();
-        result.unwrap_or_else(|_| Err(SLOW_MESSAGE.to_owned()))
+        result.unwrap_or_else(|_| Err(FETCH_TIMEOUT_MESSAGE.to_owned()))
     }
 }
 
@@ -81,7 +81,7 @@ fn rows(list: &JobList) -> Vec<JobRow<'_>> {
     list.jobs.iter().map(JobRow::from).collect()
 }
 
-fn without_names(list: Arc<JobList>) -> Arc<JobList> {
+fn anonymize_jobs(list: Arc<JobList>) -> Arc<JobList> {
     let mut list = Arc::unwrap_or_clone(list);
     list.hides_names = !list.jobs.is_empty();
     for job in &mut list.jobs {

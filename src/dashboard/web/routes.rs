@@ -90,7 +90,7 @@ impl WebApp {
     fn host_details(&mut self, name: &str) -> Result<Value, String> {
         let snapshot = self.source.snapshot()?;
         let matching_hosts = hosts_named(&snapshot.table.hosts, name).into_iter();
-        let mut fields = matching_hosts.min_by_key(|host| host.age_hundredths).map(render::json::node);
+        let mut fields = matching_hosts.min_by_key(|host| host.age_hundredths).map(render::json::host_json_object);
         if let Some(fields) = &mut fields {
             fields.retain(|name, _| self.is_field_visible(name));
         }
@@ -100,9 +100,9 @@ impl WebApp {
     fn api_reply(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {
         let snapshot = self.source.snapshot()?;
         let table = &snapshot.table;
-        let unknown = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
+        let unknown_parameter = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
         let include_all = query.get("all").is_some_and(|all| all != "0" && parse_boolean(all) != Some(false));
-        Ok(match (path, unknown) {
+        Ok(match (path, unknown_parameter) {
             (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table) {
                 Some(history) => Reply::json(render::json::history(&history)),
                 None => Reply::error(StatusCode::NOT_FOUND, "no history for this host"),
@@ -173,9 +173,15 @@ impl WebApp {
         // Dead hosts expire from the table within an hour, which must not clear an alert.
         let full_table = include_all.then(|| self.source.table_with_down_hosts()).transpose()?;
         let hosts = &full_table.as_ref().unwrap_or(table).hosts;
-        let shown: Vec<&HostView> = hosts.iter().filter(|host| include_all || host.id == table.own).collect();
-        let text =
-            render::metrics::text(&shown, include_all, self.show_users, &table.hosts, status.as_ref(), is_open_metrics);
+        let exported_hosts: Vec<&HostView> = hosts.iter().filter(|host| include_all || host.id == table.own).collect();
+        let text = render::metrics::text(
+            &exported_hosts,
+            include_all,
+            self.show_users,
+            &table.hosts,
+            status.as_ref(),
+            is_open_metrics,
+        );
         Ok(Reply::ok(content_type, text))
     }
 }

@@ -58,12 +58,12 @@ pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
 /// An empty cell or `-` is an empty place.
 fn parse_row(line: &str, seats_left: usize) -> Result<Vec<Option<String>>, String> {
     let mut in_brackets = false;
-    let ends_cell = |char: char| {
+    let is_cell_separator = |char: char| {
         in_brackets = char == '[' || (in_brackets && char != ']');
         !in_brackets && SEPARATORS.contains(&char)
     };
     let mut row = Vec::new();
-    for cell in line.split(ends_cell).map(|cell| cell.trim().trim_matches('"').trim()) {
+    for cell in line.split(is_cell_separator).map(|cell| cell.trim().trim_matches('"').trim()) {
         let names = hostlist::expand(if cell.is_empty() { "-" } else { cell }).map_err(|error| error.to_string())?;
         row.extend(names.into_iter().map(|name| (name != "-").then_some(name)));
         if row.len() > seats_left {
@@ -75,9 +75,9 @@ fn parse_row(line: &str, seats_left: usize) -> Result<Vec<Option<String>>, Strin
 
 /// The names in the plan that match no host. Case is ignored, and the domain may be omitted.
 pub(crate) fn unknown_host_names<'a>(rooms: &'a [Room], hosts: &[HostView]) -> Vec<&'a str> {
-    let known = || hosts.iter().flat_map(|host| [host.name.as_str(), host.name.short()]);
+    let known_names = || hosts.iter().flat_map(|host| [host.name.as_str(), host.name.short()]);
     let names = rooms.iter().flat_map(|room| &room.rows).flatten().flatten().map(String::as_str);
-    names.filter(|name| !known().any(|known| known.eq_ignore_ascii_case(name))).collect()
+    names.filter(|name| !known_names().any(|known_names| known_names.eq_ignore_ascii_case(name))).collect()
 }
 
 #[cfg(test)]

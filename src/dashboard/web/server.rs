@@ -51,7 +51,9 @@ pub(crate) fn run(
     let server = Arc::new(Server { access, web_app: Arc::new(Mutex::new(web_app)), connections: Mutex::default() });
     runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?.block_on(async {
         if let Some(haproxy_agent_listener) = haproxy_agent_listener {
-            task::spawn(Arc::clone(&server).listen(Acceptor::new(haproxy_agent_listener)?, Protocol::Agent));
+            task::spawn(
+                Arc::clone(&server).listen(Acceptor::new(haproxy_agent_listener)?, Protocol::HaproxyAgentCheck),
+            );
         }
         Ok(server.listen(Acceptor::new(http)?, Protocol::Http).await)
     })
@@ -60,7 +62,7 @@ pub(crate) fn run(
 #[derive(Clone, Copy)]
 enum Protocol {
     Http,
-    Agent,
+    HaproxyAgentCheck,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -110,7 +112,7 @@ impl Server {
             let accepted = acceptor.accept().await;
             let mut connections = self.connections.lock().await;
             connections.retain(|task| !task.is_finished());
-            let is_full = match accepted {
+            let is_at_connection_limit = match accepted {
                 Ok(connection) => {
                     connections.push_back(task::spawn(Arc::clone(&self).serve(connection, protocol)));
                     connections.len() > CONNECTIONS_MAX
@@ -122,7 +124,7 @@ impl Server {
                     false
                 }
             };
-            if is_full && let Some(oldest) = connections.pop_front() {
+            if is_at_connection_limit && let Some(oldest) = connections.pop_front() {
                 oldest.abort();
                 let _ = oldest.await;
             }
@@ -133,7 +135,9 @@ impl Server {
     async fn serve(self: Arc<Self>, connection: Connection, protocol: Protocol) {
         let _ = match protocol {
             Protocol::Http => time::timeout(CONNECTION_TIMEOUT, self.serve_http(connection)).await,
-            Protocol::Agent => time::timeout(CONNECTION_TIMEOUT, self.serve_haproxy_agent_check(connection)).await,
+            Protocol::HaproxyAgentCheck => {
+                time::timeout(CONNECTION_TIMEOUT, self.serve_haproxy_agent_check(connection)).await
+            }
         };
     }
 

@@ -9,10 +9,10 @@ use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::client::HostTable;
 use crate::model::{DaemonStatus, HistoryQuery, HistoryReply, HostView};
 
-const TABLE_AGE_MAX: Duration = Duration::from_millis(500);
+const HOST_TABLE_CACHE_TTL: Duration = Duration::from_millis(500);
 
 /// The daemon records history at this interval.
-const HISTORY_AGE_MAX: Duration = Duration::from_secs(5);
+const HISTORY_CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// The daemon's state at one time.
 pub(super) struct Snapshot {
@@ -52,16 +52,16 @@ impl DataSource {
             Ok(mut response) => Ok(Arc::new(Snapshot { status: response.client.status().ok(), table: response.table })),
             Err(failure) => Err(failure.message),
         };
-        self.snapshot.get(TABLE_AGE_MAX, fetch).clone()
+        self.snapshot.get(HOST_TABLE_CACHE_TTL, fetch).clone()
     }
 
     /// The table, plus the down hosts that only the history still knows.
     pub(super) fn table_with_down_hosts(&mut self) -> Result<HostTable, String> {
         let mut table = self.snapshot()?.table.clone();
-        let down = self.down_hosts_cache.get(HISTORY_AGE_MAX, || {
+        let cached_down_hosts = self.down_hosts_cache.get(HISTORY_CACHE_TTL, || {
             down_hosts::fetch_expired_hosts(&self.query.settings, &self.query.daemon).unwrap_or_default()
         });
-        down_hosts::merge_expired_hosts(&mut table, down);
+        down_hosts::merge_expired_hosts(&mut table, cached_down_hosts);
         Ok(table)
     }
 

@@ -8,7 +8,7 @@ use crate::model::OptionalFacts;
 
 pub(super) const STATUS_FACT_NUMBER: u32 = 29;
 pub(super) const TEMPERATURES_FACT_NUMBER: u32 = 32;
-pub(super) const DURATIONS_FACT_NUMBER: u32 = 33;
+pub(super) const STATE_DURATIONS_FACT_NUMBER: u32 = 33;
 pub(super) const USERS_FACT_NUMBER: u32 = 34;
 
 /// The bits of a status byte.
@@ -19,14 +19,14 @@ const NO_TEMPERATURE: u8 = u8::MAX;
 
 /// A duration has two bits that select one of these units, in seconds, and a 14-bit count.
 const DURATION_UNIT_SECONDS: [u64; 4] = [1, 60, 3_600, 86_400];
-const DURATION_BITS: u32 = 14;
-const DURATION_VALUE_MAX: u16 = (1 << DURATION_BITS) - 1;
+const DURATION_VALUE_BITS: u32 = 14;
+const DURATION_VALUE_MAX: u16 = (1 << DURATION_VALUE_BITS) - 1;
 
 /// The longest user name that utmp allows. Longer names are cut.
-const USER_NAME_MAX: usize = 32;
+const USER_NAME_LEN_MAX: usize = 32;
 
 /// Enough for eight users with names of nine characters.
-const USERS_BYTES_MAX: usize = 96;
+const USER_LIST_BYTES_MAX: usize = 96;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GpuStatus {
@@ -45,7 +45,7 @@ pub(super) fn statuses(report: &OptionalFacts) -> impl Iterator<Item = GpuStatus
 }
 
 pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu]) {
-    let [temperatures, durations, users] = [TEMPERATURES_FACT_NUMBER, DURATIONS_FACT_NUMBER, USERS_FACT_NUMBER]
+    let [temperatures, durations, users] = [TEMPERATURES_FACT_NUMBER, STATE_DURATIONS_FACT_NUMBER, USERS_FACT_NUMBER]
         .map(|number| report.get(number).unwrap_or_default());
     let users = read_users(users).unwrap_or_default();
     let set_aside_gpus = QueueState::from_facts(report).set_aside_gpus;
@@ -78,21 +78,21 @@ pub(super) fn write_temperatures(gpus: &[Gpu], report: &mut OptionalFacts) {
     }
 }
 
-pub(super) fn write_durations(seconds: impl Iterator<Item = u64>, report: &mut OptionalFacts) {
-    report.put(DURATIONS_FACT_NUMBER, &pack_entries(seconds.map(write_duration)));
+pub(super) fn write_state_durations(seconds: impl Iterator<Item = u64>, report: &mut OptionalFacts) {
+    report.put(STATE_DURATIONS_FACT_NUMBER, &pack_entries(seconds.map(write_duration)));
 }
 
 fn write_duration(seconds: u64) -> [u8; 2] {
     let encoded = (0_u16..).zip(DURATION_UNIT_SECONDS).find_map(|(code, unit)| {
         let count = u16::try_from(seconds / unit).ok().filter(|count| *count <= DURATION_VALUE_MAX)?;
-        Some((code << DURATION_BITS) | count)
+        Some((code << DURATION_VALUE_BITS) | count)
     });
     encoded.unwrap_or(u16::MAX).to_be_bytes()
 }
 
 fn read_duration(bytes: [u8; 2]) -> u64 {
     let encoded = u16::from_be_bytes(bytes);
-    u64::from(encoded & DURATION_VALUE_MAX) * DURATION_UNIT_SECONDS[usize::from(encoded >> DURATION_BITS)]
+    u64::from(encoded & DURATION_VALUE_MAX) * DURATION_UNIT_SECONDS[usize::from(encoded >> DURATION_VALUE_BITS)]
 }
 
 /// Writes a slot mask, a length and a name for as many users as fit into `max_len` bytes.
@@ -100,14 +100,14 @@ pub(super) fn write_users(gpus: &[Gpu], max_len: usize, report: &mut OptionalFac
     let mut masks: BTreeMap<Vec<u8>, u16> = BTreeMap::new();
     for (slot, gpu) in gpus.iter().enumerate() {
         for name in gpu.user_names.iter().filter(|name| !name.is_empty()) {
-            let safe = name.chars().map(|char| if char.is_ascii_graphic() { char as u8 } else { b'_' });
-            *masks.entry(safe.take(USER_NAME_MAX).collect()).or_default() |= 1 << slot;
+            let sanitized_name = name.chars().map(|char| if char.is_ascii_graphic() { char as u8 } else { b'_' });
+            *masks.entry(sanitized_name.take(USER_NAME_LEN_MAX).collect()).or_default() |= 1 << slot;
         }
     }
     let mut bytes = Vec::new();
     for (name, mask) in masks {
         let entry = [&mask.to_be_bytes()[..], &[name.len() as u8], &name].concat();
-        if bytes.len() + entry.len() <= max_len.min(USERS_BYTES_MAX) {
+        if bytes.len() + entry.len() <= max_len.min(USER_LIST_BYTES_MAX) {
             bytes.extend(entry);
         }
     }
@@ -121,7 +121,7 @@ pub(super) fn read_users(mut bytes: &[u8]) -> Option<Vec<(u16, &str)>> {
     while !bytes.is_empty() {
         let (&[high, low, len], rest) = bytes.split_first_chunk::<3>()?;
         let (name, rest) = rest.split_at_checked(len.into())?;
-        if !(1..=USER_NAME_MAX).contains(&name.len()) || !name.iter().all(u8::is_ascii_graphic) {
+        if !(1..=USER_NAME_LEN_MAX).contains(&name.len()) || !name.iter().all(u8::is_ascii_graphic) {
             return None;
         }
         users.push((u16::from_be_bytes([high, low]), str::from_utf8(name).ok()?));

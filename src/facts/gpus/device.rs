@@ -86,15 +86,15 @@ impl Gpu {
         }
     }
 
-    pub(super) fn has_unnamed_user(&self) -> bool {
+    pub(super) fn has_unidentified_user(&self) -> bool {
         (self.reserved || self.state() == GpuState::Busy) && self.user_names.is_empty()
     }
 
     /// The memory that programs use.
     #[must_use]
     pub fn memory_used_bytes(&self) -> Option<u64> {
-        let not_free = self.memory_total_bytes?.saturating_sub(self.memory_free_bytes?);
-        Some(not_free.saturating_sub(self.memory_driver_bytes.unwrap_or(0)))
+        let allocated_bytes = self.memory_total_bytes?.saturating_sub(self.memory_free_bytes?);
+        Some(allocated_bytes.saturating_sub(self.memory_driver_bytes.unwrap_or(0)))
     }
 
     /// The memory size that the card is sold with, which drivers understate.
@@ -107,9 +107,9 @@ impl Gpu {
         if self.unified_memory {
             return Some(total);
         }
-        let without_ecc = total.checked_next_multiple_of(4 * GIB)?;
-        let has_ecc = (0.92..0.945).contains(&(total as f64 / without_ecc as f64));
-        Some(if has_ecc { without_ecc } else { total.max((total + GIB * 3 / 4) / GIB * GIB) })
+        let size_before_ecc = total.checked_next_multiple_of(4 * GIB)?;
+        let has_ecc = (0.92..0.945).contains(&(total as f64 / size_before_ecc as f64));
+        Some(if has_ecc { size_before_ecc } else { total.max((total + GIB * 3 / 4) / GIB * GIB) })
     }
 }
 

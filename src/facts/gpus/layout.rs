@@ -23,7 +23,9 @@ pub(super) fn write(gpus: &[Gpu], omitted_gpu_count: usize, metadata: &mut Optio
             | (u8::from(gpu.mps) * MPS_BIT);
         let index = gpu.driver_index.unwrap_or(NO_INDEX);
         match run_length_entries.last_mut() {
-            Some([len, run_flags, first]) if *run_flags == flags && nth_driver_index(flags, *first, *len) == index => {
+            Some([len, run_flags, first])
+                if *run_flags == flags && driver_index_in_run(flags, *first, *len) == index =>
+            {
                 *len += 1
             }
             _ => run_length_entries.push([1, flags, index]),
@@ -35,7 +37,7 @@ pub(super) fn write(gpus: &[Gpu], omitted_gpu_count: usize, metadata: &mut Optio
     );
 }
 
-fn nth_driver_index(flags: u8, first: u8, nth: u8) -> u8 {
+fn driver_index_in_run(flags: u8, first: u8, nth: u8) -> u8 {
     if flags & MIG_BIT == 0 { first.saturating_add(nth) } else { first }
 }
 
@@ -44,7 +46,7 @@ fn flags_and_driver_indices(bytes: &[u8]) -> impl Iterator<Item = (u8, u8)> {
     let (run_length_entries, _) = bytes.get(1..).unwrap_or_default().as_chunks::<3>();
     run_length_entries
         .iter()
-        .flat_map(|&[len, flags, first]| (0..len).map(move |nth| (flags, nth_driver_index(flags, first, nth))))
+        .flat_map(|&[len, flags, first]| (0..len).map(move |nth| (flags, driver_index_in_run(flags, first, nth))))
 }
 
 pub(super) fn is_valid(bytes: &[u8]) -> bool {

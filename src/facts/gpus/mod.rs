@@ -62,10 +62,10 @@ pub(super) const USAGE_FACT: Fact = Fact::optional(
             |host| Value::Text(Gpus::problems(host).join("; ")),
         )
         .with_detail_row(HostDetailSection::Health, "GPU problem"),
-        Field::new("gpu_list", "GPUS", "details of each GPU; shown as free/total in tables", Unit::Devices, |host| {
-            Value::Devices(Gpus::from_host(host).unwrap_or_default().list)
+        Field::new("gpu_list", "GPUS", "details of each GPU; shown as free/total in tables", Unit::GpuList, |host| {
+            Value::GpuList(Gpus::from_host(host).unwrap_or_default().list)
         })
-        .default_column_if_known(),
+        .default_column_if_reported(),
     ],
     |bytes| usage::Usage::read(bytes).is_some(),
     |published, current| Gpus::all_and_free_gpu_masks(published).1 != Gpus::all_and_free_gpu_masks(current).1,
@@ -90,7 +90,7 @@ pub(super) const STATUS_FACT: Fact = Fact::optional(
 
 pub(super) const TEMPERATURES_FACT: Fact =
     display_only_fact(details::TEMPERATURES_FACT_NUMBER, |bytes| bytes.len() <= GPUS_MAX);
-pub(super) const DURATIONS_FACT: Fact = display_only_fact(details::DURATIONS_FACT_NUMBER, |bytes| {
+pub(super) const STATE_DURATIONS_FACT: Fact = display_only_fact(details::STATE_DURATIONS_FACT_NUMBER, |bytes| {
     bytes.len() <= 2 * GPUS_MAX && bytes.len().is_multiple_of(2)
 });
 pub(super) const USERS_FACT: Fact =
@@ -216,12 +216,12 @@ impl Gpus {
 
     /// Adds a sensor reading to this host's facts. GPUs beyond [`GPUS_MAX`] are only counted.
     pub fn add_to_facts(&self, facts: &mut HostFacts) {
-        let (list, omitted_gpus_message) = self.list.split_at(self.list.len().min(GPUS_MAX));
+        let (list, omitted_gpus) = self.list.split_at(self.list.len().min(GPUS_MAX));
         if list.is_empty() {
             return;
         }
         models::write(list, &mut facts.metadata_facts);
-        layout::write(list, omitted_gpus_message.len(), &mut facts.metadata_facts);
+        layout::write(list, omitted_gpus.len(), &mut facts.metadata_facts);
         driver_memory::write(list, &mut facts.metadata_facts);
         usage::write(self.trouble, list, &mut facts.report_facts);
         details::write_status(list, 0, &mut facts.report_facts);
@@ -232,7 +232,7 @@ impl Gpus {
     }
 
     /// Removes what `[host] share_presence` and `share_users` keep private from a sensor reading.
-    pub fn apply_privacy(facts: &mut HostFacts, share_presence: bool, share_users: bool) {
+    pub fn redact_user_data(facts: &mut HostFacts, share_presence: bool, share_users: bool) {
         if !(share_presence && share_users) {
             facts.report_facts.remove(details::USERS_FACT_NUMBER);
         }
@@ -253,29 +253,29 @@ impl Gpus {
     #[must_use]
     pub fn queued_request_count(host: &HostView) -> Option<u32> {
         // Older versions report only this byte, which stops at 255.
-        let capped = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
-        let capped = capped.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
-        Some(QueueState::from_host(host).waiting.max(capped.into()))
+        let legacy_count = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
+        let legacy_count = legacy_count.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
+        Some(QueueState::from_host(host).waiting.max(legacy_count.into()))
     }
 
     /// The users in a sensor reading, each with a slot mask.
     #[must_use]
-    pub fn user_masks(facts: &HostFacts) -> Vec<(String, u32)> {
+    pub fn gpu_masks_by_user(facts: &HostFacts) -> Vec<(String, u32)> {
         let users = facts.report_facts.get(details::USERS_FACT_NUMBER).and_then(details::read_users);
         users.into_iter().flatten().map(|(mask, name)| (name.to_owned(), mask.into())).collect()
     }
 
     /// Whether `host` is up and has a GPU that is reserved or busy, but names no user for it.
     #[must_use]
-    pub fn has_unnamed_user(host: &HostView) -> bool {
+    pub fn has_unidentified_user(host: &HostView) -> bool {
         let gpus = Self::from_host_including_unusable(host).filter(|_| host.state.is_available());
-        gpus.is_some_and(|gpus| gpus.list.iter().any(Gpu::has_unnamed_user))
+        gpus.is_some_and(|gpus| gpus.list.iter().any(Gpu::has_unidentified_user))
     }
 
     /// Names `user` for those of these GPUs that are in the mask `slots`.
-    pub fn name_user(host: &mut HostView, slots: u32, user: &str) {
+    pub fn attribute_gpus_to_user(host: &mut HostView, slots: u32, user: &str) {
         let mut list = Self::from_host_including_unusable(host).unwrap_or_default().list;
-        for gpu in list.iter_mut().filter(|gpu| gpu.has_unnamed_user() && slots & (1 << gpu.slot) != 0) {
+        for gpu in list.iter_mut().filter(|gpu| gpu.has_unidentified_user() && slots & (1 << gpu.slot) != 0) {
             gpu.user_names.push(user.to_owned());
         }
         details::write_users(&list, usize::MAX, &mut host.further);
@@ -287,15 +287,15 @@ impl Gpus {
         let gpus = Self::from_host_including_unusable(host)?;
         gpus.trouble
             .map(|trouble| trouble.as_str().to_owned())
-            .or_else(|| gpus.describe_unusable(GpuUnusableReason::Failed))
+            .or_else(|| gpus.describe_unusable_gpus(GpuUnusableReason::Failed))
     }
 
     /// Describes everything that keeps GPUs of `host` out of use and needs an administrator.
     #[must_use]
     pub fn problems(host: &HostView) -> Vec<String> {
-        let without_instances = Self::from_host_including_unusable(host)
-            .and_then(|gpus| gpus.describe_unusable(GpuUnusableReason::NoMigInstances));
-        [Self::failure_message(host), without_instances, Self::omitted_gpus_message(host)]
+        let missing_mig_message = Self::from_host_including_unusable(host)
+            .and_then(|gpus| gpus.describe_unusable_gpus(GpuUnusableReason::NoMigInstances));
+        [Self::failure_message(host), missing_mig_message, Self::omitted_gpus_message(host)]
             .into_iter()
             .flatten()
             .collect()
@@ -308,9 +308,9 @@ impl Gpus {
         (count > 0).then(|| format!("{count} more not listed (the limit is {GPUS_MAX} GPUs per host)"))
     }
 
-    fn describe_unusable(&self, reason: GpuUnusableReason) -> Option<String> {
-        let affected = self.list.iter().filter(|gpu| gpu.unusable == Some(reason));
-        let indices: Vec<String> = affected.map(|gpu| gpu.index.to_string()).collect();
+    fn describe_unusable_gpus(&self, reason: GpuUnusableReason) -> Option<String> {
+        let affected_gpus = self.list.iter().filter(|gpu| gpu.unusable == Some(reason));
+        let indices: Vec<String> = affected_gpus.map(|gpu| gpu.index.to_string()).collect();
         let plural = if indices.len() == 1 { "" } else { "s" };
         (!indices.is_empty()).then(|| format!("GPU{plural} {}: {}", indices.join(","), reason.as_str()))
     }
@@ -318,8 +318,9 @@ impl Gpus {
     /// The number of free GPUs, or `None` if the state of every GPU is unknown.
     #[must_use]
     pub fn free_count(&self) -> Option<u64> {
-        let known = self.list.iter().filter_map(|gpu| gpu.free);
-        (self.list.is_empty() || known.clone().next().is_some()).then(|| known.filter(|free| *free).count() as u64)
+        let known_free_flags = self.list.iter().filter_map(|gpu| gpu.free);
+        (self.list.is_empty() || known_free_flags.clone().next().is_some())
+            .then(|| known_free_flags.filter(|free| *free).count() as u64)
     }
 
     /// The number of idle GPUs that are kept for a waiting job.

@@ -70,13 +70,13 @@ impl Model {
     }
 
     /// Removes the last character that is not part of the MIG marker.
-    fn shorten(&mut self) {
+    fn drop_last_name_char(&mut self) {
         let end = self.name.strip_suffix(MIG_MARKER).unwrap_or(&self.name).len();
         self.name.remove(end - 1);
     }
 
     /// A description that overstates neither of two models of one vendor.
-    fn merged(&self, other: &Self) -> Self {
+    fn common_model(&self, other: &Self) -> Self {
         let name = self.name[..common_prefix_len(&self.name, &other.name)].to_owned();
         Self { name, memory_mib: self.memory_mib.min(other.memory_mib) }
             .with_vendor_and_mig_markers(self.vendor(), self.is_mig() || other.is_mig())
@@ -129,19 +129,19 @@ pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
 fn write_short_names(models: &[Model]) -> Vec<u8> {
     let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {
-        let mergeable = (1..runs.len()).filter(|index| runs[index - 1].1.vendor() == runs[*index].1.vendor());
-        match mergeable.min_by_key(|index| runs[index - 1].1.memory_mib.abs_diff(runs[*index].1.memory_mib)) {
+        let mergeable_indices = (1..runs.len()).filter(|index| runs[index - 1].1.vendor() == runs[*index].1.vendor());
+        match mergeable_indices.min_by_key(|index| runs[index - 1].1.memory_mib.abs_diff(runs[*index].1.memory_mib)) {
             Some(index) => {
                 let (count, model) = runs.remove(index);
-                runs[index - 1] = (runs[index - 1].0 + count, runs[index - 1].1.merged(&model));
+                runs[index - 1] = (runs[index - 1].0 + count, runs[index - 1].1.common_model(&model));
             }
             // The sensor groups GPUs by vendor, so its readings never get here.
             None => drop(runs.pop()),
         }
     }
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.name.len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {
-        let longest = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.min_name_len());
-        longest.expect("an empty list fits").1.shorten();
+        let most_shrinkable_run = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.min_name_len());
+        most_shrinkable_run.expect("an empty list fits").1.drop_last_name_char();
     }
     runs.iter().flat_map(|(count, model)| write_entry(*count, model.memory_mib, &model.name)).collect()
 }
@@ -161,17 +161,17 @@ pub(super) fn read_short_names(mut bytes: &[u8]) -> Option<Vec<Model>> {
 /// The slot count, an entry number per slot, and one entry per distinct model. The tag is the length of the prefix
 /// that the name shares with the previous one, which is not repeated.
 fn write_full_names(models: &[Model]) -> Vec<u8> {
-    let mut distinct: Vec<&Model> = Vec::new();
+    let mut distinct_models: Vec<&Model> = Vec::new();
     let mut bytes = vec![models.len() as u8];
     for model in models {
-        let number = distinct.iter().position(|known| *known == model).unwrap_or(distinct.len());
-        if number == distinct.len() {
-            distinct.push(model);
+        let number = distinct_models.iter().position(|known| *known == model).unwrap_or(distinct_models.len());
+        if number == distinct_models.len() {
+            distinct_models.push(model);
         }
         bytes.push(number as u8);
     }
     let mut previous = "";
-    for model in distinct {
+    for model in distinct_models {
         let shared_prefix_len = common_prefix_len(previous, &model.name);
         bytes.extend(write_entry(shared_prefix_len, model.memory_mib, &model.name[shared_prefix_len..]));
         previous = &model.name;
@@ -182,13 +182,13 @@ fn write_full_names(models: &[Model]) -> Vec<u8> {
 pub(super) fn read_full_names(bytes: &[u8]) -> Option<Vec<Model>> {
     let (slots, rest) = bytes.split_first().filter(|(slots, _)| usize::from(**slots) <= GPUS_MAX)?;
     let (numbers, mut rest) = rest.split_at_checked(usize::from(*slots))?;
-    let mut distinct: Vec<Model> = Vec::new();
+    let mut distinct_models: Vec<Model> = Vec::new();
     while !rest.is_empty() {
         let (shared_prefix_len, mut model) = read_entry(&mut rest)?;
-        model.name.insert_str(0, distinct.last().map_or("", |last| &last.name).get(..shared_prefix_len)?);
-        distinct.push(model);
+        model.name.insert_str(0, distinct_models.last().map_or("", |last| &last.name).get(..shared_prefix_len)?);
+        distinct_models.push(model);
     }
-    numbers.iter().map(|number| distinct.get(usize::from(*number)).cloned()).collect()
+    numbers.iter().map(|number| distinct_models.get(usize::from(*number)).cloned()).collect()
 }
 
 fn write_entry(tag: usize, memory_mib: u32, name: &str) -> Vec<u8> {

@@ -25,7 +25,7 @@ pub struct GpuReservation {
 /// Tracks when each slot entered its current state, which includes whether it is set aside.
 #[derive(Clone, Debug, Default)]
 pub struct GpuPublisher {
-    state_and_start_times: Vec<((GpuState, bool), Timestamp)>,
+    slot_states_with_start_times: Vec<((GpuState, bool), Timestamp)>,
 }
 
 impl GpuPublisher {
@@ -41,11 +41,11 @@ impl GpuPublisher {
         queue_len: usize,
     ) {
         let mut gpus = Gpus::decode(&facts.report_facts, &facts.metadata_facts).unwrap_or_default().list;
-        self.state_and_start_times.resize(gpus.len(), ((GpuState::Unknown, false), now));
+        self.slot_states_with_start_times.resize(gpus.len(), ((GpuState::Unknown, false), now));
         if gpus.is_empty() {
             return;
         }
-        for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.state_and_start_times) {
+        for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.slot_states_with_start_times) {
             let reservation = reservations.iter().find(|reservation| reservation.gpus & (1 << gpu.slot) != 0);
             gpu.reserved = reservation.is_some();
             gpu.set_aside &= !gpu.reserved;
@@ -60,12 +60,13 @@ impl GpuPublisher {
         let report = &mut facts.report_facts;
         usage::mark_reserved(&gpus, report);
         details::write_status(&gpus, queue_len, report);
-        details::write_durations(
-            self.state_and_start_times.iter().map(|(_, since)| now.since(*since).as_secs()),
+        details::write_state_durations(
+            self.slot_states_with_start_times.iter().map(|(_, since)| now.since(*since).as_secs()),
             report,
         );
         report.remove(details::USERS_FACT_NUMBER);
-        for optional in [details::DURATIONS_FACT_NUMBER, details::TEMPERATURES_FACT_NUMBER, details::STATUS_FACT_NUMBER]
+        for optional in
+            [details::STATE_DURATIONS_FACT_NUMBER, details::TEMPERATURES_FACT_NUMBER, details::STATUS_FACT_NUMBER]
         {
             if facts.encode_report().0.len() > REPORT_BODY_BYTES_MAX {
                 facts.report_facts.remove(optional);

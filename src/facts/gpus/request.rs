@@ -38,10 +38,10 @@ pub enum GpuRequestError {
     Count(String),
     /// A lone number is too large for a count.
     #[error("invalid GPU count '{0}' (maximum {GPUS_MAX}); did you mean {0}G?")]
-    CountOrSize(String),
+    AmbiguousCountOrSize(String),
     /// A number is too short for a model.
     #[error("GPU memory size '{0}' needs a unit; did you mean {0}G?")]
-    NoUnit(String),
+    MissingSizeUnit(String),
     /// Anything else.
     #[error("invalid GPU request '{0}' (examples: 2, 24G, 2x24G, 2xa100, a100:2)")]
     Syntax(String),
@@ -60,21 +60,21 @@ impl FromStr for GpuRequest {
         // Four digits are a model number, such as 4090.
         if is_number(request) && request.len() != 4 {
             let count = parse_count(request).map_err(|error| match request.parse::<u16>() {
-                Ok(1..1_000) => GpuRequestError::CountOrSize(request.to_owned()),
+                Ok(1..1_000) => GpuRequestError::AmbiguousCountOrSize(request.to_owned()),
                 _ => error,
             })?;
             return Ok(Self { count, kind: GpuKind::Any, includes_busy: false });
         }
         // In "7900xtx" the x belongs to the model.
-        let prefixed =
+        let count_prefix_split =
             request.split_once(['x', 'X']).filter(|(count, _)| is_number(count.trim()) && count.trim().len() < 4);
-        let (count, kind) = match (prefixed, request.split_once(':')) {
+        let (count, kind) = match (count_prefix_split, request.split_once(':')) {
             (Some((count, kind)), None) | (None, Some((kind, count))) => (parse_count(count.trim())?, kind.trim()),
             (None, None) => (1, request),
             (Some(_), Some(_)) => return Err(syntax_error()),
         };
         if is_number(kind) && kind.len() < 3 {
-            return Err(GpuRequestError::NoUnit(kind.to_owned()));
+            return Err(GpuRequestError::MissingSizeUnit(kind.to_owned()));
         }
         Ok(Self { count, kind: parse_kind(kind).ok_or_else(syntax_error)?, includes_busy: false })
     }
@@ -100,8 +100,8 @@ fn parse_kind(text: &str) -> Option<GpuKind> {
     }
     let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     // This rejects "-1", "0.5" and device lists such as "0,1".
-    let is_name = is_number(text) || text.contains(|char: char| char.is_ascii_alphabetic() || char == '*');
-    (is_printable && is_name && !text.starts_with('-') && !text.contains(',')).then_some(GpuKind::Model(model))
+    let is_model_name = is_number(text) || text.contains(|char: char| char.is_ascii_alphabetic() || char == '*');
+    (is_printable && is_model_name && !text.starts_with('-') && !text.contains(',')).then_some(GpuKind::Model(model))
 }
 
 impl fmt::Display for GpuRequest {
@@ -120,11 +120,11 @@ impl GpuRequest {
         let gpus = Gpus::from_host_including_unusable(host)?.list;
         let is_usable =
             |gpu: &Gpu| if self.includes_busy { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
-        let has_enough = |if_unknown: bool| {
+        let has_enough_usable = |if_unknown: bool| {
             let masks = masks_by_vendor(&gpus, |gpu| is_usable(gpu).unwrap_or(if_unknown));
             masks.iter().any(|mask| self.has_enough_gpus(*mask))
         };
-        if has_enough(false) { Some(true) } else { (!has_enough(true)).then_some(false) }
+        if has_enough_usable(false) { Some(true) } else { (!has_enough_usable(true)).then_some(false) }
     }
 
     /// The same request, but matching busy and reserved GPUs too.
@@ -141,10 +141,10 @@ impl GpuRequest {
         // A free GPU that is short of memory must not be asked for: the host would grant it at once.
         let is_worth_waiting_for =
             |gpu: &Gpu| self.includes_busy && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
-        let ready = masks_by_vendor(&gpus, is_ready);
+        let ready_masks = masks_by_vendor(&gpus, is_ready);
         let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_worth_waiting_for(gpu));
-        let best = ready.into_iter().zip(matching).min_by_key(|(ready, matching)| {
-            (!self.has_enough_gpus(*ready), self.count.saturating_sub(matching.count_ones() as usize))
+        let best = ready_masks.into_iter().zip(matching).min_by_key(|(ready_masks, matching)| {
+            (!self.has_enough_gpus(*ready_masks), self.count.saturating_sub(matching.count_ones() as usize))
         });
         best.map_or(0, |(_, matching)| matching)
     }
@@ -178,11 +178,11 @@ impl GpuRequest {
     }
 
     fn can_use_now(&self, gpu: &Gpu) -> Option<bool> {
-        let has_memory = match &self.kind {
+        let has_enough_memory = match &self.kind {
             GpuKind::Memory(bytes, _) => available_memory(gpu).map(|available| available >= *bytes),
             GpuKind::Any | GpuKind::Model(_) => Some(true),
         };
-        let conditions = [self.can_use_when_free(gpu), gpu.free, Some(!gpu.closed), has_memory];
+        let conditions = [self.can_use_when_free(gpu), gpu.free, Some(!gpu.closed), has_enough_memory];
         if conditions.contains(&Some(false)) { Some(false) } else { (!conditions.contains(&None)).then_some(true) }
     }
 }
@@ -210,16 +210,16 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
     let name = format!("{} {model}", vendor.as_str()).to_ascii_lowercase().into_bytes();
     let (offsets, letters): (Vec<usize>, Vec<u8>) =
         name.iter().copied().enumerate().filter(|(_, byte)| byte.is_ascii_alphanumeric()).unzip();
-    let is_boundary = |index: usize| {
-        let adjacent = index.checked_sub(1).and_then(|previous| name.get(previous..=index));
-        pattern.contains('*') || !adjacent.is_some_and(|pair| pair.iter().all(u8::is_ascii_digit))
+    let is_number_boundary = |index: usize| {
+        let adjacent_bytes = index.checked_sub(1).and_then(|previous| name.get(previous..=index));
+        pattern.contains('*') || !adjacent_bytes.is_some_and(|pair| pair.iter().all(u8::is_ascii_digit))
     };
     let mut words = pattern.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let end = words.try_fold(0, |start, word| {
         let is_match = |index: &usize| {
             letters[*index..].starts_with(word.as_bytes())
-                && is_boundary(offsets[*index])
-                && is_boundary(offsets[index + word.len() - 1] + 1)
+                && is_number_boundary(offsets[*index])
+                && is_number_boundary(offsets[index + word.len() - 1] + 1)
         };
         (start..letters.len()).find(is_match).map(|index| index + word.len())
     });

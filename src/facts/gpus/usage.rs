@@ -7,7 +7,7 @@ pub(super) const FACT_NUMBER: u32 = 19;
 
 /// The low bits of the flags hold the number of users; all set means unknown.
 const USER_COUNT_MASK: u8 = 0x07;
-const ASLEEP_BIT: u8 = 0x08;
+const SUSPENDED_BIT: u8 = 0x08;
 const FREE_BIT: u8 = 0x10;
 const NOT_FREE_BIT: u8 = 0x20;
 const REJECTS_NEW_PROCESSES_BIT: u8 = 0x40;
@@ -52,13 +52,15 @@ impl<'a> Usage<'a> {
     /// Fills in a GPU whose slot and total memory are set.
     pub fn read_into_gpu(self, gpu: &mut Gpu) {
         let Some([flags, memory, utilization]) = unpack_entry(self.entries, gpu.slot) else { return };
-        let unused = MEMORY_FRACTION_DENOMINATOR.checked_sub(memory.into());
-        gpu.memory_free_bytes =
-            gpu.memory_total_bytes.zip(unused).map(|(total, unused)| total * unused / MEMORY_FRACTION_DENOMINATOR);
+        let free_numerator = MEMORY_FRACTION_DENOMINATOR.checked_sub(memory.into());
+        gpu.memory_free_bytes = gpu
+            .memory_total_bytes
+            .zip(free_numerator)
+            .map(|(total, free_numerator)| total * free_numerator / MEMORY_FRACTION_DENOMINATOR);
         gpu.utilization_percent = (utilization != UNKNOWN_VALUE).then_some(utilization);
         gpu.users = Some(flags & USER_COUNT_MASK).filter(|users| *users != USER_COUNT_MASK);
         gpu.free = self.is_free(gpu.slot);
-        gpu.asleep = flags & ASLEEP_BIT != 0;
+        gpu.asleep = flags & SUSPENDED_BIT != 0;
         gpu.closed = flags & REJECTS_NEW_PROCESSES_BIT != 0;
     }
 }
@@ -78,7 +80,7 @@ fn store_usage_entries(entries: &[u8], report: &mut OptionalFacts) {
 fn encode_entry(gpu: &Gpu) -> [u8; 3] {
     let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
     let flags = gpu.users.map_or(USER_COUNT_MASK, |users| users.min(USER_COUNT_MASK - 1))
-        | flag(gpu.asleep, ASLEEP_BIT)
+        | flag(gpu.asleep, SUSPENDED_BIT)
         | flag(gpu.free == Some(true), FREE_BIT)
         | flag(gpu.free == Some(false), NOT_FREE_BIT)
         | flag(gpu.closed, REJECTS_NEW_PROCESSES_BIT);

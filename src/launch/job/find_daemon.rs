@@ -29,7 +29,7 @@ pub(crate) enum FindDaemonError {
     #[error("the host's daemon belongs to another user")]
     OtherUser,
     #[error("cannot use the shared network on this host: {0}")]
-    Shared(ClientError),
+    SharedNetwork(ClientError),
 }
 
 impl DaemonLocator {
@@ -56,31 +56,34 @@ impl DaemonLocator {
         let environment = Environment::of_process();
         let connect = |daemon: DaemonSelector| Client::connect(&daemon, &environment);
         if let Some(socket) = self.shared_network_owner().map(shared_socket::path) {
-            return self.use_shared_network(connect(DaemonSelector::At(DaemonLocation::Socket(socket))));
+            return self.verify_shared_daemon(connect(DaemonSelector::At(DaemonLocation::Socket(socket))));
         }
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
-        let (by_port, error) = match connect(DaemonSelector::OfPort(port)) {
+        let (port_client, error) = match connect(DaemonSelector::OfPort(port)) {
             Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindDaemonError::OtherUser),
             result => (result.ok(), FindDaemonError::NoResponse),
         };
         let other_clients = candidate_sockets(self.socket.as_deref(), &environment)
             .flat_map(|path| connect(DaemonSelector::At(DaemonLocation::Socket(path))));
-        let configured = iter::once_with(Client::find).flatten();
-        let mut clients = by_port.into_iter().chain(configured).chain(other_clients.filter(Client::is_trusted));
-        clients.find_map(|client| self.identify(client).ok().flatten()).ok_or(error)
+        let configured_client = iter::once_with(Client::find).flatten();
+        let mut clients =
+            port_client.into_iter().chain(configured_client).chain(other_clients.filter(Client::is_trusted));
+        clients.find_map(|client| self.match_target_daemon(client).ok().flatten()).ok_or(error)
     }
 
     /// The socket's name pins the network's owner, so the user need not have joined on this host too.
-    fn use_shared_network(&self, client: Result<Client, ClientError>) -> Result<(Client, HostView), FindDaemonError> {
-        match client.and_then(|client| self.identify(client)) {
+    fn verify_shared_daemon(&self, client: Result<Client, ClientError>) -> Result<(Client, HostView), FindDaemonError> {
+        match client.and_then(|client| self.match_target_daemon(client)) {
             Ok(Some(found)) => Ok(found),
-            Err(error @ (ClientError::Refused(_) | ClientError::Untrusted(_))) => Err(FindDaemonError::Shared(error)),
+            Err(error @ (ClientError::Refused(_) | ClientError::Untrusted(_))) => {
+                Err(FindDaemonError::SharedNetwork(error))
+            }
             Ok(None) | Err(_) => Err(FindDaemonError::NoResponse),
         }
     }
 
     /// Returns `None` if `client` is connected to another daemon.
-    fn identify(&self, mut client: Client) -> Result<Option<(Client, HostView)>, ClientError> {
+    fn match_target_daemon(&self, mut client: Client) -> Result<Option<(Client, HostView)>, ClientError> {
         let table = client.hosts()?;
         let local_host = table.hosts.into_iter().find(|host| host.id == table.own && host.id == self.host());
         Ok(local_host.map(|local_host| (client, local_host)))

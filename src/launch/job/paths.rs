@@ -25,12 +25,12 @@ pub(super) fn check_directory(spec: &JobSpec) -> Result<(), JobEnd> {
 }
 
 fn check_program(spec: &JobSpec) -> Result<(), JobEnd> {
-    let variable = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
+    let job_env_value = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
     let program = spec.command.first().ok_or(JobEnd::NotFound)?;
-    if variable(format!("BASH_FUNC_{}%%", program.display()).as_ref()).is_some() {
+    if job_env_value(format!("BASH_FUNC_{}%%", program.display()).as_ref()).is_some() {
         return Ok(());
     }
-    let directories: Vec<PathBuf> = match variable("PATH".as_ref()) {
+    let directories: Vec<PathBuf> = match job_env_value("PATH".as_ref()) {
         _ if program.as_bytes().contains(&b'/') => vec![PathBuf::new()],
         Some(path) => env::split_paths(path).collect(),
         None => return Ok(()),

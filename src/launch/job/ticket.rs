@@ -27,11 +27,11 @@ pub(crate) struct ReservationTicket {
 }
 
 fn job_of_older_caller() -> HeldJob {
-    plain_job(JobId::from_random(entropy::random_u64()))
+    default_held_job(JobId::from_random(entropy::random_u64()))
 }
 
 /// A job on one host that has no name, amounts or time limit.
-pub(crate) fn plain_job(id: JobId) -> HeldJob {
+pub(crate) fn default_held_job(id: JobId) -> HeldJob {
     HeldJob {
         id,
         label: String::new(),
@@ -43,9 +43,9 @@ pub(crate) fn plain_job(id: JobId) -> HeldJob {
 }
 
 /// The job that `request` describes, without its amounts.
-pub(super) fn requested_job(request: &JobRequest) -> HeldJob {
+pub(super) fn held_job_from_request(request: &JobRequest) -> HeldJob {
     let JobRequest { id, label, hosts, time_limit_seconds, .. } = request.clone();
-    HeldJob { label, hosts, time_limit_seconds, ..plain_job(id) }
+    HeldJob { label, hosts, time_limit_seconds, ..default_held_job(id) }
 }
 
 impl ReservationTicket {
@@ -114,14 +114,14 @@ impl ReservationTicket {
             request,
             acceptable_gpus,
             count,
-            running_on: 0,
+            active_gpu_mask: 0,
             age_seconds: 0,
         }
     }
 
     /// The request of a running job, which also restores its reservation after a restart of the daemon.
     pub(super) fn renewal_request(&self, age_seconds: u32) -> HoldReservationRequest {
-        let running_on = if self.has_gpus() { self.devices } else { Claim::JOB_SLOT };
-        HoldReservationRequest { running_on, age_seconds, ..self.hold_request() }
+        let active_gpu_mask = if self.has_gpus() { self.devices } else { Claim::JOB_SLOT };
+        HoldReservationRequest { active_gpu_mask, age_seconds, ..self.hold_request() }
     }
 }

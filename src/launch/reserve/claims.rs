@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use super::suitability::is_older;
+use super::suitability::runs_older_version;
 use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -24,7 +24,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(32);
 impl ReservationRequester {
     /// Orders the eligible hosts for asking: all that seem to have room, then a shortlist of the busy ones.
     pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
-        let seems_free = |host: &&HostView| {
+        let appears_to_have_capacity = |host: &&HostView| {
             let (reserved, wanted) = (QueueState::from_host(host), self.job.resources);
             let fits = |wanted: u32, reserved: u32, total: Option<u32>| {
                 wanted == 0 || total >= Some(wanted.saturating_add(reserved))
@@ -33,7 +33,7 @@ impl ReservationRequester {
                 && fits(wanted.cpus.into(), reserved.reserved_cpus, host.cores)
                 && fits(wanted.memory_mib, reserved.reserved_memory_mib, host.memory_total_mib)
         };
-        let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(seems_free);
+        let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(appears_to_have_capacity);
         let shortlist = self.waiter.choose_hosts_to_queue_at(busy.iter().map(|host| host.id).collect());
         hosts.extend(busy.into_iter().filter(|host| shortlist.contains(&host.id)));
         hosts
@@ -122,9 +122,12 @@ impl ReservationRequester {
                 (format!("{} does not answer reservation requests", name(id)), doctor_hint)
             }
             Some((BlockReason::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
-                let collecting = fold_host_names(self.waiter.set_aside_hosts().map(name));
-                let note =
-                    if collecting.is_empty() { collecting } else { format!("; collecting resources on {collecting}") };
+                let hosts_setting_aside = fold_host_names(self.waiter.set_aside_hosts().map(name));
+                let note = if hosts_setting_aside.is_empty() {
+                    hosts_setting_aside
+                } else {
+                    format!("; collecting resources on {hosts_setting_aside}")
+                };
                 (format!("{reserved_message} (queue position {} on {}){note}", ahead + 1, name(id)), hint)
             }
             Some((BlockReason::Queued(_), _)) | None => (reserved_message.to_owned(), hint),
@@ -169,21 +172,22 @@ impl ReservationRequester {
             }
         }
         self.got_too_few_hosts |= !reserved.is_empty();
-        for (host, claim) in self.waiter.return_partial_grants() {
+        for (host, claim) in self.waiter.cancel_partial_grants() {
             self.send_claim(client, host, claim);
         }
-        let collecting: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
-        let was_skipped = |host| remaining.iter().any(|ranked| ranked.host.id == host) && !collecting.contains(&host);
+        let hosts_setting_aside: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
+        let was_skipped =
+            |host| remaining.iter().any(|ranked| ranked.host.id == host) && !hosts_setting_aside.contains(&host);
         self.release_keeping_queue_position(client, was_skipped);
         Err(self.refusal_error(table))
     }
 
     /// Returns the next claim for `host`, and decides whether it and its cancellation carry details.
     pub(super) fn build_claim(&mut self, host: &HostView, acceptable_gpus: u32) -> Claim {
-        if self.has_local_queue && !is_older(host) {
-            self.detailed_hosts.insert(host.id);
+        if self.has_local_queue && !runs_older_version(host) {
+            self.detailed_claim_hosts.insert(host.id);
         } else {
-            self.detailed_hosts.remove(&host.id);
+            self.detailed_claim_hosts.remove(&host.id);
         }
         self.waiter.build_claim(clock::now(), host.id, acceptable_gpus)
     }
@@ -194,10 +198,10 @@ impl ReservationRequester {
         host: NodeId,
         claim: Claim,
     ) -> Option<(ClaimAnswer, Option<AnswerDetails>)> {
-        let has_details = self.detailed_hosts.contains(&host);
+        let has_details = self.detailed_claim_hosts.contains(&host);
         if let Some(error) = &self.connection_error {
             // The first release has no reservations at all.
-            return (error.is_from_older_daemon() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
+            return (error.is_unsupported_request() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
         }
         let result = if has_details {
             let answer = client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
@@ -214,7 +218,7 @@ impl ReservationRequester {
     /// A claim without details reserves only GPUs.
     fn resources_granted_by(&self, host: NodeId) -> Resources {
         let resources = self.job.resources;
-        if self.detailed_hosts.contains(&host) {
+        if self.detailed_claim_hosts.contains(&host) {
             resources
         } else {
             Resources { gpus: resources.gpus, ..Resources::default() }

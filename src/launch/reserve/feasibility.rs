@@ -24,7 +24,7 @@ impl ReservationRequester {
     }
 
     /// Whether `host` could run the job once it is idle, unless one of its limits forbids that.
-    pub(super) fn could_serve(&self, query: &HostQuery, table: &HostTable, host: &HostView) -> bool {
+    pub(super) fn could_run_job(&self, query: &HostQuery, table: &HostTable, host: &HostView) -> bool {
         !host.collector && query.could_become_eligible(host, table) && self.has_requested_gpus(host) == Some(true)
     }
 
@@ -43,25 +43,25 @@ impl ReservationRequester {
         }
         let candidate_hosts =
             || table.hosts.iter().filter(|host| !host.collector && query.could_become_eligible(host, table));
-        let matching_hosts: Vec<_> = table.hosts.iter().filter(|host| self.could_serve(query, table, host)).collect();
+        let matching_hosts: Vec<_> = table.hosts.iter().filter(|host| self.could_run_job(query, table, host)).collect();
         let capable_count = matching_hosts.iter().filter(|host| self.exceeded_limit(host).is_none()).count();
         self.is_feasibility_known = capable_count >= self.host_count;
         let will_wait = self.wait_limit != WaitLimit::None;
-        let awaits_gpu_metrics = self.gpus.is_some()
+        let are_gpu_metrics_pending = self.gpus.is_some()
             && clock::now().since(self.started) < SENSOR_STARTUP_GRACE
             && candidate_hosts().any(|host| Gpus::from_host(host).is_none());
         if self.is_feasibility_known
-            || will_wait && (table.up_seconds < HOST_DISCOVERY_GRACE_SECONDS || awaits_gpu_metrics)
+            || will_wait && (table.up_seconds < HOST_DISCOVERY_GRACE_SECONDS || are_gpu_metrics_pending)
         {
             return Ok(());
         }
         if matching_hosts.len() >= self.host_count
             && let Some(limits) = self.describe_exceeded_limits(matching_hosts.into_iter())
         {
-            let subject = if capable_count == 0 { "no host accepts" } else { "too few hosts accept" };
+            let message_prefix = if capable_count == 0 { "no host accepts" } else { "too few hosts accept" };
             return Err(Failure::new(
                 Exit::NoEligibleHost,
-                format_args!("{subject} this request: {limits}"),
+                format_args!("{message_prefix} this request: {limits}"),
                 "ask for less",
             ));
         }
@@ -85,9 +85,10 @@ impl ReservationRequester {
                 }
             },
             None => {
-                let largest =
+                let max_across_hosts =
                     |size: fn(&HostView) -> Option<u32>| table.hosts.iter().filter_map(size).max().unwrap_or(0);
-                let (cores, gib) = (largest(|host| host.cores), largest(|host| host.memory_total_mib) >> 10);
+                let (cores, gib) =
+                    (max_across_hosts(|host| host.cores), max_across_hosts(|host| host.memory_total_mib) >> 10);
                 let summary =
                     format!("known hosts: {}, with up to {cores} cores and {gib}G of memory", table.hosts.len());
                 (format!("no host can satisfy this request ({summary})"), "'peermon query --all' lists the hosts")

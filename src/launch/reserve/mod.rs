@@ -51,7 +51,7 @@ pub(crate) fn to_wait_limit(wait: Option<Option<WaitTime>>) -> WaitLimit {
 }
 
 /// Returns a number that is equal for requests that the same hosts can serve.
-pub(crate) fn request_shape(query: &HostQuery, resources: Resources, hosts: u16) -> u64 {
+pub(crate) fn request_constraints_hash(query: &HostQuery, resources: Resources, hosts: u16) -> u64 {
     let mut hasher = DefaultHasher::new();
     query.hash_constraints(&mut hasher);
     (resources, hosts).hash(&mut hasher);
@@ -59,7 +59,7 @@ pub(crate) fn request_shape(query: &HostQuery, resources: Resources, hosts: u16)
 }
 
 /// Whether the job needs CPUs or memory from the ledger.
-fn has_amounts(job: &JobRequest) -> bool {
+fn needs_cpus_or_memory(job: &JobRequest) -> bool {
     job.resources.cpus > 0 || job.resources.memory_mib > 0 || job.min_free_memory_mib > 0
 }
 
@@ -115,15 +115,15 @@ pub(crate) struct ReservationRequester {
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
-    avoids_hosts_since: Option<Timestamp>,
+    host_avoidance_start: Option<Timestamp>,
     /// The hosts whose last claim was sent with details.
-    detailed_hosts: BTreeSet<NodeId>,
-    skips_older_hosts: bool,
+    detailed_claim_hosts: BTreeSet<NodeId>,
+    should_skip_older_hosts: bool,
     has_reported_older_hosts: bool,
     has_waited: bool,
     is_first_round: bool,
     /// Whether a round has failed for lack of an eligible host.
-    has_queued: bool,
+    has_seen_host_shortage: bool,
     /// Whether a round has brought some hosts, but too few.
     got_too_few_hosts: bool,
     is_feasibility_known: bool,
@@ -157,12 +157,12 @@ impl ReservationRequester {
     }
 
     fn for_job(job: JobRequest, gpus: Option<GpuRequest>, wait_limit: WaitLimit, purpose: ReservationPurpose) -> Self {
-        let expects_holder = (gpus.is_some() || has_amounts(&job)) && purpose != ReservationPurpose::Listing;
+        let expects_holder = (gpus.is_some() || needs_cpus_or_memory(&job)) && purpose != ReservationPurpose::Listing;
         let id = RequestId { expects_holder, waiter: entropy::random_u64() as u32, attempt: 0 };
         let started = clock::now();
         Self {
             waiter: Waiter::new(started, id, job.resources.gpus.max(1), wait_limit)
-                .with_job(job.hosts, has_amounts(&job)),
+                .with_job(job.hosts, needs_cpus_or_memory(&job)),
             waiter_id: id.waiter,
             host_count: job.hosts.into(),
             job,
@@ -174,13 +174,13 @@ impl ReservationRequester {
             has_local_queue: false,
             is_registered: false,
             wait_reason: None,
-            avoids_hosts_since: None,
-            detailed_hosts: BTreeSet::new(),
-            skips_older_hosts: false,
+            host_avoidance_start: None,
+            detailed_claim_hosts: BTreeSet::new(),
+            should_skip_older_hosts: false,
             has_reported_older_hosts: false,
             has_waited: false,
             is_first_round: true,
-            has_queued: false,
+            has_seen_host_shortage: false,
             got_too_few_hosts: false,
             is_feasibility_known: false,
             connection_error: None,
@@ -191,7 +191,7 @@ impl ReservationRequester {
     }
 
     /// Continues a request that was accepted earlier, so that a daemon that is down or has just restarted only delays it.
-    pub fn already_accepted(self) -> Self {
+    pub fn into_resumed(self) -> Self {
         Self { has_waited: true, is_feasibility_known: true, ..self }
     }
 
@@ -222,15 +222,15 @@ impl ReservationRequester {
     pub fn next_requester(&mut self) -> Self {
         self.subscription = None;
         let job = JobRequest { id: JobId::from_random(entropy::random_u64()), age_seconds: 0, ..self.job.clone() };
-        let fresh = Self::for_job(job, self.gpus.clone(), self.wait_limit, self.purpose);
+        let requester = Self::for_job(job, self.gpus.clone(), self.wait_limit, self.purpose);
         Self {
-            skips_older_hosts: self.skips_older_hosts,
+            should_skip_older_hosts: self.should_skip_older_hosts,
             has_reported_older_hosts: self.has_reported_older_hosts,
             has_waited: true,
             is_first_round: false,
             is_feasibility_known: true,
             last_progress_message: self.last_progress_message.take(),
-            ..fresh
+            ..requester
         }
     }
 
@@ -238,10 +238,10 @@ impl ReservationRequester {
     pub fn needs_reservation(&self) -> bool {
         let should_queue = match self.purpose {
             ReservationPurpose::Listing | ReservationPurpose::Session => true,
-            ReservationPurpose::Job => self.has_queued,
+            ReservationPurpose::Job => self.has_seen_host_shortage,
             ReservationPurpose::Worker => false,
         };
-        self.gpus.is_some() || has_amounts(&self.job) || self.wait_limit != WaitLimit::None && should_queue
+        self.gpus.is_some() || needs_cpus_or_memory(&self.job) || self.wait_limit != WaitLimit::None && should_queue
     }
 
     /// Whether the wait limit allows another round.
@@ -268,9 +268,9 @@ impl ReservationRequester {
     ) -> Result<(T, HostTableReply), Failure> {
         if self.purpose == ReservationPurpose::Worker {
             // A pool avoids the hosts that it already uses.
-            self.use_unique_shape();
+            self.use_own_queue_group();
         } else if self.job.shape == 0 {
-            self.job.shape = request_shape(query, self.job.resources, self.job.hosts);
+            self.job.shape = request_constraints_hash(query, self.job.resources, self.job.hosts);
         }
         // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
         let result = self.run_rounds(&query.clone().including_busy_gpus(), console, attempt);
@@ -318,7 +318,7 @@ impl ReservationRequester {
             match self.has_turn(&mut reply.client) {
                 Ok(true) => return Ok(reply),
                 Err(error) if error.is_queue_full() => return Err(turns::queue_full_error(&error)),
-                Err(error) if error.is_from_older_daemon() => {
+                Err(error) if error.is_unsupported_request() => {
                     return Err(Failure::new(Exit::Refused, error, "upgrade and restart this host's daemon"));
                 }
                 Ok(false) => self.release_keeping_queue_position(&mut reply.client, |_| true),
@@ -388,12 +388,12 @@ impl ReservationRequester {
     ) -> Result<(), Failure> {
         let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
-        self.has_queued |= lacks_hosts;
+        self.has_seen_host_shortage |= lacks_hosts;
         self.wait_reason = Some(match self.waiter.wait_reason() {
             _ if *are_hosts_unreachable => WaitReason::Unreachable,
             reason => reason.unwrap_or(WaitReason::NoEligibleHost),
         });
-        if let Some(host) = self.waiter.take_expired_set_aside() {
+        if let Some(host) = self.waiter.take_expired_set_aside_host() {
             let name = claims::host_name(table, host);
             console.info(format_args!("{name} has stopped setting resources aside for this request; it keeps waiting, and tries any other host"));
         }
@@ -431,7 +431,7 @@ impl ReservationRequester {
         self.job.hosts = u16::try_from(min_hosts).unwrap_or(u16::MAX);
         self.waiter = self.waiter.clone().with_job(self.job.hosts, false);
         if missing_cpus(&[]) > 0 {
-            self.use_unique_shape();
+            self.use_own_queue_group();
         }
         let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
         let (grants, reply) = self.retry_until_hosts_acquired(query, console, |reserver, round| {

@@ -51,7 +51,7 @@ impl ReservationRequester {
 
     /// Whether the request may be sent to `host` at all.
     pub(super) fn is_suitable(&self, host: &HostView) -> bool {
-        self.exceeded_limit(host).is_none() && !(self.skips_older_hosts && is_older(host))
+        self.exceeded_limit(host).is_none() && !(self.should_skip_older_hosts && runs_older_version(host))
     }
 
     /// Excludes the hosts with too low a limit. Older hosts are excluded too if they cannot honour an option, once enough
@@ -72,30 +72,31 @@ impl ReservationRequester {
             ranking.exclude(&ExclusionReason::FilterMismatch(format!("the request: {limit}")), |host| host.id == id);
         }
         let Some(options) = self.options_unknown_to_older_hosts() else { return };
-        let is_alternative = |host: &&HostView| {
+        let is_capable_newer_host = |host: &&HostView| {
             host.is_available()
-                && !is_older(host)
-                && self.could_serve(query, table, host)
+                && !runs_older_version(host)
+                && self.could_run_job(query, table, host)
                 && self.exceeded_limit(host).is_none()
         };
-        self.skips_older_hosts |= table.hosts.iter().filter(is_alternative).count() >= self.host_count;
-        let mut older = ranking.eligible.iter().map(|ranked| ranked.host).filter(|host| is_older(host)).peekable();
-        if !self.skips_older_hosts || older.peek().is_none() {
+        self.should_skip_older_hosts |= table.hosts.iter().filter(is_capable_newer_host).count() >= self.host_count;
+        let mut older_hosts =
+            ranking.eligible.iter().map(|ranked| ranked.host).filter(|host| runs_older_version(host)).peekable();
+        if !self.should_skip_older_hosts || older_hosts.peek().is_none() {
             return;
         }
         if !std::mem::replace(&mut self.has_reported_older_hosts, true) {
-            let names = fold_host_names(older.map(|host| host.name.as_str()));
+            let names = fold_host_names(older_hosts.map(|host| host.name.as_str()));
             console.info(format_args!("skipping {names}: an older version of peermon cannot honour {options}"));
         }
         ranking.exclude(
             &ExclusionReason::FilterMismatch(format!("the request: its version cannot honour {options}")),
-            is_older,
+            runs_older_version,
         );
     }
 
     /// Warns if the job is about to start on a host that will ignore some of its options.
-    pub fn warn_if_older(&self, host: &HostView, console: &Console) {
-        if let Some(options) = self.options_unknown_to_older_hosts().filter(|_| is_older(host)) {
+    pub fn warn_if_older_version(&self, host: &HostView, console: &Console) {
+        if let Some(options) = self.options_unknown_to_older_hosts().filter(|_| runs_older_version(host)) {
             console.warn(format_args!(
                 "{} has an older version of peermon, which cannot honour {options}; no newer host can take the job",
                 host.name
@@ -106,7 +107,7 @@ impl ReservationRequester {
     /// Fails if the request has amounts that the daemon of this host cannot pass on.
     pub(super) fn check_local_daemon(&self, table: &HostTable) -> Result<(), Failure> {
         let is_daemon_older =
-            table.hosts.iter().any(|host| host.id == table.own && host.cores.is_some() && is_older(host));
+            table.hosts.iter().any(|host| host.id == table.own && host.cores.is_some() && runs_older_version(host));
         let option = match (self.job.resources.cpus, self.job.resources.memory_mib) {
             (1.., _) if is_daemon_older => "--cpus",
             (_, 1..) if is_daemon_older => "--memory",
@@ -123,7 +124,7 @@ impl ReservationRequester {
     /// Whether to use the local daemon's queue. CPUs and memory need it, so they assume one until the daemon has described itself.
     pub(super) fn expects_local_queue(&self, table: &HostTable) -> bool {
         let Resources { cpus, memory_mib, .. } = self.job.resources;
-        cpus > 0 || memory_mib > 0 || table.hosts.iter().any(|host| host.id == table.own && !is_older(host))
+        cpus > 0 || memory_mib > 0 || table.hosts.iter().any(|host| host.id == table.own && !runs_older_version(host))
     }
 
     fn options_unknown_to_older_hosts(&self) -> Option<String> {
@@ -132,13 +133,13 @@ impl ReservationRequester {
             (self.job.resources.memory_mib > 0, "--memory"),
             (self.job.time_limit_seconds.is_some(), "--time"),
         ];
-        let given: Vec<&str> =
+        let used_options: Vec<&str> =
             options.into_iter().filter_map(|(is_given, option)| is_given.then_some(option)).collect();
-        (!given.is_empty()).then(|| given.join(" and "))
+        (!used_options.is_empty()).then(|| used_options.join(" and "))
     }
 }
 
 /// Whether `host` knows only the released claims.
-pub(super) fn is_older(host: &HostView) -> bool {
+pub(super) fn runs_older_version(host: &HostView) -> bool {
     SchedulingPolicy::from_host(host).is_none()
 }

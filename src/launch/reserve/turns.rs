@@ -15,10 +15,10 @@ use crate::os::clock;
 use crate::scheduler::reservation::waiter::WaitLimit;
 
 /// A request that has been avoiding a host for this long lets its user's later requests try.
-const STUCK_DELAY: Duration = Duration::from_secs(10);
+const HOST_AVOIDANCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A turn that comes sooner, as in a burst onto free hosts, causes no message.
-const QUIET_PERIOD: Duration = Duration::from_secs(1);
+const QUEUE_MESSAGE_DELAY: Duration = Duration::from_secs(1);
 
 /// The daemon ends an idle subscription after 30 s. One that ends much sooner was lost, and one that lasts much longer
 /// belongs to a daemon that hangs.
@@ -31,12 +31,12 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(16);
 
 impl ReservationRequester {
     /// Notes that the request avoids a host that an equal request might be able to use.
-    pub fn note_avoided_host(&mut self) {
-        self.avoids_hosts_since.get_or_insert_with(clock::now);
+    pub fn record_avoided_host(&mut self) {
+        self.host_avoidance_start.get_or_insert_with(clock::now);
     }
 
     /// Keeps the request from waiting behind others, because it can use hosts that they cannot, or the reverse.
-    pub fn use_unique_shape(&mut self) {
+    pub fn use_own_queue_group(&mut self) {
         self.job.shape = self.job.id.as_u64();
     }
 
@@ -52,7 +52,7 @@ impl ReservationRequester {
 
     /// Returns when the request may have its turn, or its time is up. It outlasts a restart of the daemon.
     pub(super) fn sleep_until_turn(&mut self, query: &HostQuery, console: &Console) {
-        let (quiet_until, mut has_reported) = (clock::now().after(QUIET_PERIOD), false);
+        let (message_due_at, mut has_reported) = (clock::now().after(QUEUE_MESSAGE_DELAY), false);
         let mut reconnect_delay = RECONNECT_DELAY_MIN;
         (self.subscription, self.has_waited, self.wait_reason) = (None, true, None);
         while self.may_wait() {
@@ -60,7 +60,7 @@ impl ReservationRequester {
             let (mut subscription, position) = match self.subscribe_to_turns(query) {
                 Ok((_, QueuePosition { has_turn: true, .. })) => break,
                 Ok(subscribed) => subscribed,
-                Err(error) if error.is_from_older_daemon() || error.is_queue_full() => break,
+                Err(error) if error.is_unsupported_request() || error.is_queue_full() => break,
                 Err(_) => {
                     thread::sleep(self.clamp_to_wait_limit(RECONNECT_DELAY_MIN));
                     continue;
@@ -68,11 +68,14 @@ impl ReservationRequester {
             };
             let mut event = Ok(false);
             if !has_reported {
-                event = subscription.wait(self.clamp_to_wait_limit(quiet_until.since(clock::now())));
+                event = subscription.wait(self.clamp_to_wait_limit(message_due_at.since(clock::now())));
                 has_reported = matches!(event, Ok(false));
                 if has_reported {
-                    let place = position.ahead + 1;
-                    self.report_progress(format!("behind your earlier requests (queue position {place})"), console);
+                    let queue_position = position.ahead + 1;
+                    self.report_progress(
+                        format!("behind your earlier requests (queue position {queue_position})"),
+                        console,
+                    );
                 }
             }
             if matches!(event, Ok(false)) {
@@ -103,19 +106,21 @@ impl ReservationRequester {
 
     /// Subscribes first, so that no change after the returned position is missed.
     fn subscribe_to_turns(&mut self, query: &HostQuery) -> Result<(Subscription, QueuePosition), ClientError> {
-        let subscription = Subscription::open_turns(&query.daemon, &query.settings.environment)?;
+        let subscription = Subscription::subscribe_to_queue(&query.daemon, &query.settings.environment)?;
         let position = self.report_waiting(&mut Client::connect(&query.daemon, &query.settings.environment)?)?;
         Ok((subscription, position))
     }
 
     fn report_waiting(&mut self, client: &mut Client) -> Result<QueuePosition, ClientError> {
         let now = clock::now();
-        let waited = u32::try_from(now.since(self.started).as_secs()).unwrap_or(u32::MAX);
-        let job = JobRequest { age_seconds: self.job.age_seconds.saturating_add(waited), ..self.job.clone() };
+        let waited_seconds = u32::try_from(now.since(self.started).as_secs()).unwrap_or(u32::MAX);
+        let job = JobRequest { age_seconds: self.job.age_seconds.saturating_add(waited_seconds), ..self.job.clone() };
         let status = WaitStatus {
             submitted_unix_micros: self.started_unix_micros.saturating_sub(u64::from(self.job.age_seconds) * 1_000_000),
             reason: self.wait_reason,
-            is_stuck: self.avoids_hosts_since.is_some_and(|since| now.since(since) >= STUCK_DELAY),
+            is_avoiding_hosts: self
+                .host_avoidance_start
+                .is_some_and(|since| now.since(since) >= HOST_AVOIDANCE_TIMEOUT),
         };
         self.is_registered = true;
         client.report_waiting(job, status)

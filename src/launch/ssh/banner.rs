@@ -28,11 +28,11 @@ pub(crate) fn first_host_with_ssh_banner(
     let start = Instant::now();
     let mut results = Vec::new();
     while results.len() < hosts.len() {
-        let tried = results.len();
-        let rest = &hosts[tried..];
+        let tried_count = results.len();
+        let rest = &hosts[tried_count..];
         let outcome = probe::find_first_responsive(
             rest.len(),
-            |index| target(tried + index),
+            |index| target(tried_count + index),
             |partial_results| report_retry(rest, partial_results, console),
         );
         let should_retry_only_host =

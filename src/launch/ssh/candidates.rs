@@ -23,9 +23,9 @@ const MAX_REPORTED_HOSTS: usize = 8;
 /// Reports excluded hosts that ranked first.
 pub(crate) fn exclude_untrusted_host_names(query: &HostQuery, ranking: &mut Ranking<'_>, console: Option<&Console>) {
     let is_trusted = |host: &HostView| is_name_allowed(query, host);
-    let skipped = ranking.eligible.iter().take_while(|ranked| !is_trusted(ranked.host)).count();
-    if let Some((first, console)) = ranking.eligible.first().filter(|_| skipped > 0).zip(console) {
-        let others = if skipped == 1 { String::new() } else { format!(" and {} more", skipped - 1) };
+    let skipped_count = ranking.eligible.iter().take_while(|ranked| !is_trusted(ranked.host)).count();
+    if let Some((first, console)) = ranking.eligible.first().filter(|_| skipped_count > 0).zip(console) {
+        let others = if skipped_count == 1 { String::new() } else { format!(" and {} more", skipped_count - 1) };
         console.info(format_args!("skipped {}{others}: not listed in [ssh] names", first.host.name));
     }
     ranking.exclude(&ExclusionReason::UntrustedName, |host| !is_trusted(host));
@@ -56,11 +56,11 @@ pub(crate) fn is_probing_enabled(settings: &LoadedSettings) -> bool {
 
 /// Reports that hosts which closed the connection are being retried.
 pub(crate) fn report_retry(candidates: &[&HostView], results: &[ProbeResult], console: &Console) {
-    let closed = candidates.iter().zip(results).find_map(|(host, result)| match result {
+    let closed_connection = candidates.iter().zip(results).find_map(|(host, result)| match result {
         ProbeResult::Closed(server_message) => Some((host, server_message)),
         _ => None,
     });
-    if let Some((host, server_message)) = closed {
+    if let Some((host, server_message)) = closed_connection {
         let detail = if server_message.is_empty() { String::new() } else { format!(" ('{server_message}')") };
         console.info(format_args!("{} closed the connection{detail}; retrying", host.name));
     }
@@ -79,7 +79,7 @@ impl ProbeResults<'_> {
     /// Returns the index of the chosen host, and reports why better ones were skipped.
     pub fn chosen_index(&self, console: &Console) -> Result<usize, Failure> {
         let chosen = self.results.iter().position(|result| *result == ProbeResult::Chosen);
-        let mut skipped = 0;
+        let mut skipped_count = 0;
         for (index, result) in self.results.iter().enumerate().take(chosen.unwrap_or(self.results.len())) {
             let port = self.ports[index];
             let reason = match result {
@@ -93,13 +93,13 @@ impl ProbeResults<'_> {
                 ProbeResult::Unreachable => "no address in the requested family".to_owned(),
                 ProbeResult::Chosen | ProbeResult::NotTried => continue,
             };
-            skipped += 1;
-            if skipped <= MAX_REPORTED_HOSTS {
+            skipped_count += 1;
+            if skipped_count <= MAX_REPORTED_HOSTS {
                 console.info(format_args!("skipped {}: {reason}", self.candidates[index].name));
             }
         }
-        if skipped > MAX_REPORTED_HOSTS {
-            console.info(format_args!("skipped {} more", skipped - MAX_REPORTED_HOSTS));
+        if skipped_count > MAX_REPORTED_HOSTS {
+            console.info(format_args!("skipped {} more", skipped_count - MAX_REPORTED_HOSTS));
         }
         chosen.ok_or_else(|| self.no_answer_failure())
     }

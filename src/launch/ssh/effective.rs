@@ -106,7 +106,7 @@ impl EffectiveConfig {
         let is_set = |keyword: &str| value(keyword).is_some();
         let is_on = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
         let proxy_reason = |name: &str| Some(format!("the connection uses {name}"));
-        let direct_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
+        let direct_connection_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
         // A killed master leaves its socket behind.
         let has_control_master = !matches!(value("controlmaster"), Some("true" | "yes" | "ask"))
             && value("controlpath").is_some_and(|path| UnixStream::connect(path).is_ok());
@@ -115,11 +115,11 @@ impl EffectiveConfig {
         } else if is_set("proxycommand") {
             proxy_reason("ProxyCommand")
         } else if is_set("bindaddress") {
-            direct_reason("BindAddress")
+            direct_connection_reason("BindAddress")
         } else if is_set("bindinterface") {
-            direct_reason("BindInterface")
+            direct_connection_reason("BindInterface")
         } else if value("canonicalizehostname").is_some_and(|value| !matches!(value, "no" | "false")) {
-            direct_reason("CanonicalizeHostname")
+            direct_connection_reason("CanonicalizeHostname")
         } else if has_control_master {
             Some("ssh reuses an existing connection (ControlPath)".to_owned())
         } else if !is_set("hostname") && !is_set("port") {

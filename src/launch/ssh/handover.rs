@@ -143,18 +143,18 @@ fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
 /// `peermon ssh-config keep`: keeps a connection open until ssh takes it.
 pub(crate) fn run_socket_passing_helper() -> Result<Exit, Failure> {
     // There is no stderr here. After a failure, `take` opens a new connection.
-    let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::hold_connection_until_taken);
+    let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::relay_connection_descriptor);
     Ok(if result.is_ok() { Exit::Success } else { Exit::Failed })
 }
 
 /// `peermon ssh-config take`: passes the named connection, or a new one, to ssh.
 pub(crate) fn pass_socket_to_ssh(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
-    let ssh = io::stdout();
-    if handover::forward_connection_from_helper(name, ssh.as_fd()).is_ok() {
+    let ssh_socket = io::stdout();
+    if handover::forward_connection_from_helper(name, ssh_socket.as_fd()).is_ok() {
         return Ok(Exit::Success);
     }
     let result =
-        connect(host, port).and_then(|connection| handover::forward_connection(connection.as_fd(), ssh.as_fd()));
+        connect(host, port).and_then(|connection| handover::forward_connection(connection.as_fd(), ssh_socket.as_fd()));
     result.map(|()| Exit::Success).map_err(|error| {
         let message = format!("cannot connect to {host} port {port} ({error})");
         Failure::new(Exit::Network, message, "try again, or check that sshd is running on that host")

@@ -107,7 +107,7 @@ impl Route {
         let destination = host.address.to_string();
         let effective =
             EffectiveConfig::for_destination(&login.program, &options, &destination_with_user(login, &destination));
-        let address = address_of(host, effective.family);
+        let address = address_in_family(host, effective.family);
         let destination = address.map_or(destination, |address| address.to_string());
         let route = Self::from_config(login, &destination, effective, address.into_iter().collect());
         let config = route.config.filter(|_| address.is_none_or(|address| address == host.address));
@@ -116,11 +116,12 @@ impl Route {
 
     fn by_name(login: &LoginSettings, host: &HostView, effective: EffectiveConfig, resolved: Vec<IpAddr>) -> Self {
         let name = host.name.as_str();
-        let advertised: Vec<IpAddr> = resolved.into_iter().filter(|address| host.addresses.contains(address)).collect();
-        if !advertised.is_empty() {
-            return Self::from_config(login, name, effective, advertised);
+        let advertised_addresses: Vec<IpAddr> =
+            resolved.into_iter().filter(|address| host.addresses.contains(address)).collect();
+        if !advertised_addresses.is_empty() {
+            return Self::from_config(login, name, effective, advertised_addresses);
         }
-        let address = address_of(host, effective.family);
+        let address = address_in_family(host, effective.family);
         let host_address = address.unwrap_or(host.address);
         let mut options = vec!["-o".into(), format!("HostName={host_address}").into()];
         if effective.host_key_alias.is_none() {
@@ -160,7 +161,7 @@ impl Route {
 }
 
 /// Returns the host's first address in `family`, preferring the advertised one.
-pub(crate) fn address_of(host: &HostView, family: AddressFamily) -> Option<IpAddr> {
+pub(crate) fn address_in_family(host: &HostView, family: AddressFamily) -> Option<IpAddr> {
     std::iter::once(&host.address).chain(&host.addresses).copied().find(|address| family.contains(address))
 }
 
@@ -169,9 +170,9 @@ fn option_that_prevents_probing(login: &LoginSettings) -> Option<String> {
     let is_non_connecting = |arg: &OsString| {
         ["-O", "-G", "-Q", "-V"].iter().any(|option| arg.as_encoded_bytes().starts_with(option.as_bytes()))
     };
-    let non_connecting = login.options.others.iter().find(|arg| is_non_connecting(arg));
+    let non_connecting_option = login.options.others.iter().find(|arg| is_non_connecting(arg));
     let jump = login.options.jump.as_ref().map(|_| "-J requires ssh to connect by itself".to_owned());
-    non_connecting.map(|arg| format!("ssh {} does not connect", arg.to_string_lossy())).or(jump)
+    non_connecting_option.map(|arg| format!("ssh {} does not connect", arg.to_string_lossy())).or(jump)
 }
 
 fn host_key_alias_option(name: &str) -> OsString {

@@ -39,7 +39,7 @@ pub(crate) const AGENT_VAR: &str = "SSH_AUTH_SOCK";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SshAgentState {
     Absent,
-    Gone,
+    NotListening,
     Local,
     /// sshd relays it, so it ends with this login.
     Forwarded,
@@ -53,7 +53,7 @@ impl SshAgentState {
 
     pub fn detect() -> Self {
         let Some(path) = env::var_os(AGENT_VAR).filter(|path| !path.is_empty()) else { return Self::Absent };
-        let Ok(socket) = UnixStream::connect(path) else { return Self::Gone };
+        let Ok(socket) = UnixStream::connect(path) else { return Self::NotListening };
         let listener = getsockopt(&socket, sockopt::PeerCredentials).ok();
         let name = listener.and_then(|listener| fs::read_to_string(format!("/proc/{}/comm", listener.pid())).ok());
         // /proc may hide the listener.

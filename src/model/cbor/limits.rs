@@ -12,13 +12,13 @@ pub const DATAGRAM_MIN: usize = 1000;
 pub const DATAGRAM_MAX: usize = 1400;
 
 /// The encryption overhead: a 16-byte header and a 16-byte tag.
-pub const SEAL_OVERHEAD: usize = 32;
+pub const ENCRYPTION_OVERHEAD: usize = 32;
 
 /// Room for a message in the smallest datagram. A test checks that the largest record and the bucket digests fit.
-pub const PLAINTEXT_MIN: usize = DATAGRAM_MIN - SEAL_OVERHEAD;
+pub const PLAINTEXT_MIN: usize = DATAGRAM_MIN - ENCRYPTION_OVERHEAD;
 
 /// Longest plaintext that is decoded. It also bounds every list: no element is shorter than 7 bytes.
-pub const PLAINTEXT_MAX: usize = DATAGRAM_MAX - SEAL_OVERHEAD;
+pub const PLAINTEXT_MAX: usize = DATAGRAM_MAX - ENCRYPTION_OVERHEAD;
 
 /// Maximum size of a report, departure or suspicion, excluding its age: twenty times what a host without optional facts
 /// needs. With the largest metadata and all headers it stays within [`ANNOUNCEMENT_MAX`].
@@ -42,7 +42,7 @@ pub const NESTING_MAX: usize = 4;
 pub const KEY_IDS_MAX: usize = 4;
 
 /// Maximum length of the software version in the metadata, a little more than "2.10.3-rc.1+0123456789abcdef".
-pub const SOFTWARE_MAX: usize = 32;
+pub const SOFTWARE_VERSION_LEN_MAX: usize = 32;
 
 /// Maximum CPUs per host: eight times what Linux supports. A host file may have a line per CPU, so an unbounded count
 /// could exhaust the writer's memory.
@@ -61,7 +61,7 @@ pub const GROUP_BITS_MAX: u8 = 48;
 pub const PORT_MAX: u16 = 65_534;
 
 /// Version of the client protocol, in every frame.
-pub const CLIENT_VERSION: u64 = 1;
+pub const CLIENT_PROTOCOL_VERSION: u64 = 1;
 
 /// Maximum size of a request body, enough for 300 placements. No peermon client sends more.
 pub const REQUEST_MAX: usize = 4_096;
@@ -83,7 +83,7 @@ pub const REPLY_MAX: usize = HOSTS_MAX * 1024;
 pub const BLOCKED_OPERATIONS_MAX: usize = 32;
 
 /// Maximum length of the description of a blocked operation: a verb and most of a path.
-pub const BLOCKED_DESCRIPTION_MAX: usize = 280;
+pub const BLOCKED_DESCRIPTION_LEN_MAX: usize = 280;
 
 /// Maximum length of the reason for a refusal: three terminal lines.
-pub const REFUSAL_MAX: usize = 240;
+pub const REFUSAL_REASON_LEN_MAX: usize = 240;

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use crate::model::{HostName, Label, NodeId, Version};
 
 use super::canonical::{CborError, Reader, Writer};
-use super::limits::{CORES_MAX, PORT_MAX, SOFTWARE_MAX};
+use super::limits::{CORES_MAX, PORT_MAX, SOFTWARE_VERSION_LEN_MAX};
 
 impl Writer {
     /// 6 bytes.
@@ -99,7 +99,7 @@ impl Reader<'_> {
     }
 
     pub fn software_version(&mut self) -> Result<Box<str>, CborError> {
-        self.plain_text(SOFTWARE_MAX).map(Into::into)
+        self.plain_text(SOFTWARE_VERSION_LEN_MAX).map(Into::into)
     }
 
     /// Printable ASCII.

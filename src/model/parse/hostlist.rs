@@ -68,9 +68,14 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
     while !rest.is_empty() {
         let (parts, remainder) = match rest.strip_prefix('[') {
             Some(bracketed) => {
-                let (inside, remainder) = bracketed.split_once(']').ok_or_else(|| malformed_entry_error(entry))?;
+                let (bracket_contents, remainder) =
+                    bracketed.split_once(']').ok_or_else(|| malformed_entry_error(entry))?;
                 (
-                    if inside.contains(':') { vec![format!("[{inside}]")] } else { expand_numbers(inside, entry)? },
+                    if bracket_contents.contains(':') {
+                        vec![format!("[{bracket_contents}]")]
+                    } else {
+                        expand_numbers(bracket_contents, entry)?
+                    },
                     remainder,
                 )
             }
@@ -79,11 +84,11 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
                 (vec![literal.to_owned()], remainder)
             }
         };
-        let longest = |texts: &[String]| texts.iter().map(String::len).max().unwrap_or(0);
+        let max_len = |texts: &[String]| texts.iter().map(String::len).max().unwrap_or(0);
         if names.len() * parts.len() > HOSTS_MAX {
             return Err(too_many_hosts_error(entry));
         }
-        if longest(&names) + longest(&parts) > ENTRY_LEN_MAX {
+        if max_len(&names) + max_len(&parts) > ENTRY_LEN_MAX {
             return Err(ValueError::with_problem(entry, "is too long for a host name"));
         }
         names = names.iter().flat_map(|name| parts.iter().map(move |part| format!("{name}{part}"))).collect();

@@ -56,11 +56,13 @@ impl FromStr for Pattern {
         let (mut globs_with_ranges, mut glob, mut hosts) = (Vec::new(), String::new(), 1);
         for piece in String::from_iter(chars).split_inclusive(']') {
             let brackets = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
-            let Some((prefix, inside)) = brackets.filter(|(_, inside)| is_number_list(inside)) else {
+            let Some((prefix, bracket_contents)) =
+                brackets.filter(|(_, bracket_contents)| is_number_list(bracket_contents))
+            else {
                 glob += piece;
                 continue;
             };
-            let ranges = hostlist::parse_ranges(inside, text)?;
+            let ranges = hostlist::parse_ranges(bracket_contents, text)?;
             hosts *= ranges.iter().map(NumberRange::len).sum::<usize>();
             if hosts > HOSTS_MAX {
                 return Err(hostlist::too_many_hosts_error(text));
@@ -72,9 +74,10 @@ impl FromStr for Pattern {
 }
 
 /// `8-12` and `1,3` are lists of numbers; `0-9`, `135` and `1-35-7` are sets of characters.
-fn is_number_list(inside: &str) -> bool {
-    inside.chars().all(|char| char.is_ascii_digit() || "-, ".contains(char))
-        && (inside.contains(',') || (inside.matches('-').count() == 1 && inside.len() > "0-9".len()))
+fn is_number_list(bracket_contents: &str) -> bool {
+    bracket_contents.chars().all(|char| char.is_ascii_digit() || "-, ".contains(char))
+        && (bracket_contents.contains(',')
+            || (bracket_contents.matches('-').count() == 1 && bracket_contents.len() > "0-9".len()))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ const LIKELY_MIB_NUMBER_MIN: f64 = 1000.0;
 
 /// Parses a size in bytes. A number without a unit is bytes.
 pub fn bytes(text: &str) -> Result<u64, ValueError> {
-    let invalid = || ValueError::expected(text, "a size (such as 512M or 2G)");
+    let invalid_size_error = || ValueError::expected(text, "a size (such as 512M or 2G)");
     let upper = text.trim().to_ascii_uppercase();
     let digits = upper.trim_end_matches(|char: char| char.is_ascii_alphabetic());
     let unit = &upper[digits.len()..];
@@ -24,11 +24,11 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
         "" => 0,
         unit => {
             let prefix = unit.strip_suffix('I').unwrap_or(unit);
-            1 + UNIT_PREFIXES.iter().position(|known| *known == prefix).ok_or_else(invalid)?
+            1 + UNIT_PREFIXES.iter().position(|known| *known == prefix).ok_or_else(invalid_size_error)?
         }
     };
-    let bytes = number(digits).ok_or_else(invalid)? * (1_u64 << (10 * power)) as f64;
-    if (0.0..BYTES_MAX).contains(&bytes) { Ok(bytes as u64) } else { Err(invalid()) }
+    let bytes = number(digits).ok_or_else(invalid_size_error)? * (1_u64 << (10 * power)) as f64;
+    if (0.0..BYTES_MAX).contains(&bytes) { Ok(bytes as u64) } else { Err(invalid_size_error()) }
 }
 
 /// Parses an amount of memory or disk space: like [`bytes`], but rejects a non-zero number below 1 MiB that has no unit.

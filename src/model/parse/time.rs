@@ -52,9 +52,9 @@ fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<
     if text == "now" {
         return Some(vec![now.timestamp()]);
     }
-    let epoch = || Timestamp::from_second(text.strip_prefix('@')?.parse().ok()?).ok();
-    let with_offset = || text.to_ascii_uppercase().replace(" +", "+").replace(" -", "-").parse().ok();
-    match parse_relative(&text, now.timestamp(), direction).or_else(epoch).or_else(with_offset) {
+    let parse_unix_time = || Timestamp::from_second(text.strip_prefix('@')?.parse().ok()?).ok();
+    let parse_with_utc_offset = || text.to_ascii_uppercase().replace(" +", "+").replace(" -", "-").parse().ok();
+    match parse_relative(&text, now.timestamp(), direction).or_else(parse_unix_time).or_else(parse_with_utc_offset) {
         Some(time) => Some(vec![time]),
         None => match text.strip_suffix('z').or_else(|| text.strip_suffix("utc")) {
             Some(text) => parse_calendar_times(text, &now.with_time_zone(TimeZone::UTC)),

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn replacing_a_descriptor_path_writes_directly_to_it() {
+    fn dev_fd_paths_are_written_in_place() {
         use std::io::Read;
         use std::os::fd::AsRawFd;
         for dir in ["/dev/fd", "/proc/self/fd", "/proc/thread-self/fd"] {

@@ -11,15 +11,15 @@ use std::process::{Command, Stdio};
 /// If `path` is on FUSE, waits until another process has read it. Returns whether it is on FUSE. This wait can be
 /// interrupted.
 pub fn wait_until_readable_if_fuse(path: &Path) -> bool {
-    let on_fuse = fs::read("/proc/self/mountinfo").is_ok_and(|mounts| is_on_fuse(&mounts, path));
-    if on_fuse {
-        wait_for_read_by_child(path);
+    let is_fuse_path = fs::read("/proc/self/mountinfo").is_ok_and(|mounts| is_on_fuse(&mounts, path));
+    if is_fuse_path {
+        read_in_child_process(path);
     }
-    on_fuse
+    is_fuse_path
 }
 
 /// Waits for a trial read regardless of the file system, which also covers symbolic links.
-pub fn wait_for_read_by_child(path: &Path) {
+pub fn read_in_child_process(path: &Path) {
     // If the trial fails, the caller still reads the file and reports the error.
     let _ = Command::new("cat")
         .arg("--")

@@ -77,16 +77,16 @@ pub fn ensure_dir(dir: &Path, access: SocketAccess, owner: Option<Account>) -> R
         Err(error) => return Err(io_error(error)),
     }
     let metadata = fs::symlink_metadata(dir).map_err(io_error)?;
-    let insecure = |reason| Err(SocketSetupError::InsecureDir { dir: dir.into(), reason });
+    let insecure_dir_error = |reason| Err(SocketSetupError::InsecureDir { dir: dir.into(), reason });
     let trusted_uid = owner.map_or(current_uid(), |owner| owner.uid);
     if !metadata.is_dir() {
-        return insecure("is not a directory");
+        return insecure_dir_error("is not a directory");
     }
     if metadata.uid() != trusted_uid && metadata.uid() != 0 {
-        return insecure("belongs to another user");
+        return insecure_dir_error("belongs to another user");
     }
     if metadata.mode() & 0o777 & !mode != 0 {
-        return insecure("is accessible to other users");
+        return insecure_dir_error("is accessible to other users");
     }
     Ok(())
 }
@@ -195,7 +195,7 @@ pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpList
 const TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
-pub fn spawn_file_touching_thread(socket: &Path) {
+pub fn spawn_timestamp_refresh_thread(socket: &Path) {
     let socket = socket.to_owned();
     thread::spawn(move || {
         loop {

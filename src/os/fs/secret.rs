@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::os::shell;
 
 /// Largest key file: four keys and their comments.
-const SECRET_FILE_MAX: u64 = 64 << 10;
+const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// The trusted owners of key files, besides root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub enum SecretError {
         contains_key: bool,
     },
     /// It is too large to be a key file.
-    #[error("{} is larger than {SECRET_FILE_MAX} bytes", .0.display())]
+    #[error("{} is larger than {SECRET_FILE_BYTES_MAX} bytes", .0.display())]
     TooLarge(PathBuf),
     /// It is not text.
     #[error("{} is not a text file", .0.display())]
@@ -114,9 +114,9 @@ pub fn read(
     trusted: TrustedOwners,
     contains_key: fn(&str) -> bool,
 ) -> Result<Option<Zeroizing<String>>, SecretError> {
-    let unreadable = |error: io::Error| {
-        let denied = error.kind() == io::ErrorKind::PermissionDenied;
-        let file = fs::symlink_metadata(path).ok().filter(|metadata| denied && metadata.is_file());
+    let to_unreadable_error = |error: io::Error| {
+        let is_permission_denied = error.kind() == io::ErrorKind::PermissionDenied;
+        let file = fs::symlink_metadata(path).ok().filter(|metadata| is_permission_denied && metadata.is_file());
         let owner = file.map(|metadata| metadata.uid());
         SecretError::Unreadable { path: path.into(), error, user: trusted.uid, owner }
     };
@@ -130,9 +130,9 @@ pub fn read(
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) if error.raw_os_error() == Some(nix::libc::ELOOP) => return Err(SecretError::Symlink(path.into())),
-        Err(error) => return Err(unreadable(error)),
+        Err(error) => return Err(to_unreadable_error(error)),
     };
-    let metadata = file.metadata().map_err(unreadable)?;
+    let metadata = file.metadata().map_err(to_unreadable_error)?;
     if !metadata.is_file() {
         return Err(SecretError::NotAFile(path.into()));
     }
@@ -157,7 +157,7 @@ pub fn read(
     }
     match read_content(path, &file) {
         Ok(text) => Ok(Some(text)),
-        Err(ContentError::Read(error)) => Err(unreadable(error)),
+        Err(ContentError::Read(error)) => Err(to_unreadable_error(error)),
         Err(ContentError::Secret(error)) => Err(error),
     }
 }
@@ -171,10 +171,10 @@ enum ContentError {
 /// Reads the open file at `path`.
 fn read_content(path: &Path, file: &File) -> Result<Zeroizing<String>, ContentError> {
     // Allocate enough at once, because reallocation would leave a copy of the key behind.
-    let capacity = file.metadata().map_or(0, |metadata| metadata.len().min(SECRET_FILE_MAX)) + 64;
+    let capacity = file.metadata().map_or(0, |metadata| metadata.len().min(SECRET_FILE_BYTES_MAX)) + 64;
     let mut bytes = Zeroizing::new(Vec::with_capacity(capacity as usize));
-    file.take(SECRET_FILE_MAX + 1).read_to_end(&mut bytes).map_err(ContentError::Read)?;
-    if bytes.len() as u64 > SECRET_FILE_MAX {
+    file.take(SECRET_FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(ContentError::Read)?;
+    if bytes.len() as u64 > SECRET_FILE_BYTES_MAX {
         return Err(ContentError::Secret(SecretError::TooLarge(path.into())));
     }
     let text = Zeroizing::new(crate::model::parse::text::decode(&bytes));

@@ -32,7 +32,7 @@ pub struct SocketPassingHelper {
 }
 
 impl SocketPassingHelper {
-    /// Also returns the listener, which becomes the keeper's standard output for [`hold_connection_until_taken`].
+    /// Also returns the listener, which becomes the keeper's standard output for [`relay_connection_descriptor`].
     pub fn new() -> io::Result<(Self, OwnedFd)> {
         let name = format!("{:016x}{:016x}", entropy::random_u64(), entropy::random_u64());
         let listener = UnixListener::bind_addr(&socket_address(&name)?)?;
@@ -48,7 +48,7 @@ impl SocketPassingHelper {
 }
 
 /// Receives a connection on `listener` and holds it until it is taken.
-pub fn hold_connection_until_taken(listener: OwnedFd) -> io::Result<()> {
+pub fn relay_connection_descriptor(listener: OwnedFd) -> io::Result<()> {
     let listener = UnixListener::from(listener);
     listener.set_nonblocking(true)?;
     let descriptor = receive_descriptor(accept(&listener)?.as_fd())?;
@@ -134,7 +134,7 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let connection = TcpStream::connect(server.local_addr().unwrap()).unwrap();
         let (handle, listener) = SocketPassingHelper::new().unwrap();
-        let helper = thread::spawn(move || hold_connection_until_taken(listener));
+        let helper = thread::spawn(move || relay_connection_descriptor(listener));
         handle.send_connection(connection.as_fd()).unwrap();
         drop(connection);
         let (destination, receiver) = UnixStream::pair().unwrap();
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn socket_helper_exits_if_it_is_sent_no_connection() {
         let (handle, listener) = SocketPassingHelper::new().unwrap();
-        let helper = thread::spawn(move || hold_connection_until_taken(listener));
+        let helper = thread::spawn(move || relay_connection_descriptor(listener));
         let name = handle.name.clone();
         drop(handle);
         assert_eq!(helper.join().unwrap().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);

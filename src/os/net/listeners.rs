@@ -59,14 +59,14 @@ pub fn parse_listening_port(line: &str) -> Option<u16> {
 
 /// Only the listener's own entry shows its user: a connection that has not been accepted yet is listed as root's.
 fn find_listeners_in(sockets: &[TcpNetEntry], address: SocketAddr) -> Vec<Listener> {
-    let scope = |socket: &TcpNetEntry| {
+    let matching_bind_scope = |socket: &TcpNetEntry| {
         let is_candidate = socket.state == TcpState::Listen && socket.local_address.port() == address.port();
         BindScope::for_target(socket.local_address.ip().to_canonical(), address.ip()).filter(|_| is_candidate)
     };
-    let Some(narrowest_scope) = sockets.iter().filter_map(scope).min() else { return Vec::new() };
+    let Some(narrowest_scope) = sockets.iter().filter_map(matching_bind_scope).min() else { return Vec::new() };
     sockets
         .iter()
-        .filter(|socket| scope(socket) == Some(narrowest_scope))
+        .filter(|socket| matching_bind_scope(socket) == Some(narrowest_scope))
         // For a listener, the receive queue is the accept queue.
         .map(|socket| Listener { uid: socket.uid, pending_connections: socket.rx_queue, inode: socket.inode })
         .collect()

@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn chooses_first_host_with_ssh_banner_and_leaves_it_unread() {
+    fn chooses_first_ssh_server_without_consuming_its_banner() {
         let outcome = race(&to_targets(&[spawn_server_that_sends(1, &["SSH-2.0-x\r\n"]), closed_port()]));
         assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
         let mut banner = [0; 11];

@@ -49,8 +49,9 @@ impl Route {
 
     /// The source address that this host uses on the route.
     fn source_address(&self) -> Option<Ipv4Addr> {
-        let first = if self.mask.is_broadcast() { self.network.to_bits() } else { self.network.to_bits() + 1 };
-        let neighbour = if self.gateway.is_unspecified() { first.into() } else { self.gateway };
+        let first_host_address =
+            if self.mask.is_broadcast() { self.network.to_bits() } else { self.network.to_bits() + 1 };
+        let neighbour = if self.gateway.is_unspecified() { first_host_address.into() } else { self.gateway };
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).ok()?;
         // Before Linux 5.7 only root may do this. Without it, two interfaces in one subnet are treated as one.
         let _ = socket.bind_device(Some(self.interface.as_bytes()));
@@ -116,12 +117,12 @@ fn parse_inet6_line(line: &str) -> Option<(String, Ipv6Addr, u8)> {
 /// The local addresses in `/proc/net/fib_trie`, where each address is followed by a line with its type.
 fn parse_local_v4(trie: &str) -> Vec<Ipv4Addr> {
     let mut local_addresses = Vec::new();
-    let mut last = None;
+    let mut last_leaf_address = None;
     for line in trie.lines().map(str::trim) {
         if let Some(address) = line.strip_prefix("|-- ") {
-            last = address.parse().ok();
+            last_leaf_address = address.parse().ok();
         } else if line == "/32 host LOCAL" {
-            local_addresses.extend(last.take().filter(|address| !local_addresses.contains(address)));
+            local_addresses.extend(last_leaf_address.take().filter(|address| !local_addresses.contains(address)));
         }
     }
     local_addresses

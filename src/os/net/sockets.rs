@@ -36,7 +36,7 @@ const DATAGRAM_BUFFER_SIZE: usize = 2048;
 
 /// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
 /// nothing.
-const MIN_DELAY_INDICATING_BACKLOG: Duration = Duration::from_millis(1);
+const BACKLOG_QUEUE_DELAY_MIN: Duration = Duration::from_millis(1);
 
 /// Where to listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ impl GossipSockets {
         for address in addresses {
             match GossipSocket::bind((address, port).into()) {
                 Ok(socket) => sockets.push(socket),
-                Err(error) if is_family_missing(&error) => family_error = Some(error),
+                Err(error) if is_address_family_unsupported(&error) => family_error = Some(error),
                 Err(error) => return Err(error),
             }
         }
@@ -216,7 +216,7 @@ impl GossipSockets {
     }
 }
 
-fn is_family_missing(error: &io::Error) -> bool {
+fn is_address_family_unsupported(error: &io::Error) -> bool {
     let error_codes = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EPFNOSUPPORT];
     error.raw_os_error().is_some_and(|number| error_codes.contains(&number))
 }
@@ -260,7 +260,7 @@ impl GossipSocket {
     fn receive_datagrams(&self, buffer: &mut ReceiveBuffer, limit: usize, on_event: &mut impl FnMut(SocketEvent<'_>)) {
         for _ in 0..limit {
             match self.receive_one_datagram(buffer, on_event) {
-                Ok(Some(queue_delay)) if queue_delay < MIN_DELAY_INDICATING_BACKLOG => return,
+                Ok(Some(queue_delay)) if queue_delay < BACKLOG_QUEUE_DELAY_MIN => return,
                 Err(Errno::EAGAIN) => return,
                 // Other errors are interruptions, or concern an earlier send and are also in the error queue.
                 Ok(_) | Err(_) => {}

@@ -70,7 +70,7 @@ pub struct UdpCounters {
     /// Datagrams dropped because any socket was full.
     pub receive_buffer_drops: u64,
     /// Damaged datagrams.
-    pub damaged_datagrams: u64,
+    pub checksum_errors: u64,
 }
 
 /// The counters of this network namespace.
@@ -91,7 +91,7 @@ pub fn parse_counters(text: &str) -> UdpCounters {
     UdpCounters {
         received: value("InDatagrams").unwrap_or(0),
         receive_buffer_drops: value("RcvbufErrors").unwrap_or(0),
-        damaged_datagrams: value("InCsumErrors").unwrap_or(0),
+        checksum_errors: value("InCsumErrors").unwrap_or(0),
     }
 }
 
@@ -126,7 +126,7 @@ mod tests {
         let text = "Tcp: InErrs InCsumErrors\nTcp: 7 7\n\
                     Udp: InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors SndbufErrors InCsumErrors\n\
                     Udp: 1000 2 3 4 5 6 8\nUdpLite: InDatagrams\nUdpLite: 9\n";
-        assert_eq!(parse_counters(text), UdpCounters { received: 1000, receive_buffer_drops: 5, damaged_datagrams: 8 });
+        assert_eq!(parse_counters(text), UdpCounters { received: 1000, receive_buffer_drops: 5, checksum_errors: 8 });
         assert_eq!(parse_counters("Udp: InDatagrams\n"), UdpCounters::default());
     }
 

@@ -26,12 +26,12 @@ pub const BACKGROUND_VAR: &str = "PEERMON_BACKGROUND";
 pub const RESERVATION_PIPE_FD_MIN: RawFd = 100;
 
 /// Marks `command` as a background process. That process should call [`close_reservation_pipes`].
-pub fn exclude_from_jobs(command: &mut Command) -> &mut Command {
+pub fn set_background_process_env(command: &mut Command) -> &mut Command {
     command.env_remove(JOB_ENV_VAR).env_remove(JOB_ID_VAR).env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1")
 }
 
 /// Grows the table of descriptors. Once a process has threads, the kernel needs about 10 ms for that.
-pub fn make_room_for_reservation_pipe() {
+pub fn preallocate_fd_table() {
     let _ = fcntl(io::stdin(), FcntlArg::F_DUPFD_CLOEXEC(RESERVATION_PIPE_FD_MIN)).and_then(nix::unistd::close);
 }
 

@@ -140,10 +140,10 @@ pub fn protect_memory(protection: MemoryProtection) {
 }
 
 fn verify_privileges_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), PrivilegeDropError> {
-    let users = getresuid().map_err(|errno| PrivilegeDropError::Refused { step: "getresuid", errno })?;
+    let uids = getresuid().map_err(|errno| PrivilegeDropError::Refused { step: "getresuid", errno })?;
     let groups = getresgid().map_err(|errno| PrivilegeDropError::Refused { step: "getresgid", errno })?;
     let supplementary = getgroups().map_err(|errno| PrivilegeDropError::Refused { step: "getgroups", errno })?;
-    if [users.real, users.effective, users.saved] != [uid; 3] {
+    if [uids.real, uids.effective, uids.saved] != [uid; 3] {
         return Err(PrivilegeDropError::Incomplete("a previous user id remains"));
     }
     if [groups.real, groups.effective, groups.saved] != [gid; 3]

@@ -151,7 +151,7 @@ impl SelectionCriteria {
             return Some(ExclusionReason::LocalHost);
         }
         if let Some(pattern) = self.exclude.iter().find(|pattern| pattern.matches(host)) {
-            return Some(ExclusionReason::ByPattern(pattern.to_string()));
+            return Some(ExclusionReason::ExcludedByPattern(pattern.to_string()));
         }
         if self.max_age.is_some_and(|max| Duration::from_millis(host.age_hundredths.saturating_mul(10)) > max) {
             return Some(ExclusionReason::TooOld);
@@ -183,7 +183,7 @@ pub enum ExclusionReason {
     /// `--exclude-self`
     LocalHost,
     /// `--exclude`, with the entry that matches.
-    ByPattern(String),
+    ExcludedByPattern(String),
     /// `--max-age`
     TooOld,
     /// `--where`, with the condition that fails.
@@ -220,7 +220,7 @@ impl ExclusionReason {
             Self::LoadUnknown => "with unknown load",
             Self::CoresUnknown => "with unknown core count",
             Self::LocalHost => "by --exclude-self",
-            Self::ByPattern(_) => "by --exclude",
+            Self::ExcludedByPattern(_) => "by --exclude",
             Self::TooOld => "older than --max-age",
             Self::FilterMismatch(_) => "not matching",
             Self::Suspect => "suspect",
@@ -239,7 +239,7 @@ impl ExclusionReason {
 impl fmt::Display for ExclusionReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reason = match self {
-            Self::ByPattern(pattern) => return write!(f, "matches --exclude {pattern}"),
+            Self::ExcludedByPattern(pattern) => return write!(f, "matches --exclude {pattern}"),
             Self::Drained(reason) => return write!(f, "drained: {reason}"),
             Self::FilterMismatch(condition) => return write!(f, "does not match {condition}"),
             Self::Thrashing(percent) => {

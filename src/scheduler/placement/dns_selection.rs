@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn host_stays_in_dns_unless_it_costs_over_15_percent_more() {
+    fn published_host_is_kept_within_15_percent_cost_margin() {
         let balanced = Policy::Balanced { tie_tolerance: 0.0 };
         // The costs are 2, 2.2, 2.3 and 3. A published host may cost up to 2.3 against host 1, and up to 2.53 against
         // host 2.
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn other_policies_keep_host_in_dns_within_tie_tolerance() {
+    fn cpu_and_random_policies_keep_published_host_if_tied() {
         check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.5], &[2], 1, &[2]);
         check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.51], &[2], 1, &[1]);
         check(Policy::Random, &[1.0, 1.5, 100.0], &[3], 1, &[3]);

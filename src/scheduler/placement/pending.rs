@@ -267,8 +267,8 @@ pub fn choose_candidate(
         let added_cost = u64::from(added_hundredths(candidate)) * 10 / u64::from(candidate.cores.max(1));
         u64::from(candidate.cost_thousandths) + added_cost
     };
-    let unchanged_choice = candidates.first().filter(|first| added_hundredths(first) == 0);
-    unchanged_choice.or_else(|| candidates.iter().min_by_key(cost)).map(|candidate| candidate.id)
+    let first_if_unchanged = candidates.first().filter(|first| added_hundredths(first) == 0);
+    first_if_unchanged.or_else(|| candidates.iter().min_by_key(cost)).map(|candidate| candidate.id)
 }
 
 fn job_cap_for_other_users(cores: Option<u32>) -> f64 {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn owner_sees_at_most_4_pending_jobs_per_core_and_others_1() {
+    fn pending_load_cap_is_higher_for_submitter_than_other_users() {
         let mut pending = PendingJobs::default();
         pending.record_placements(START, CLIENT, placed(u32::MAX, 2)).unwrap();
         assert_pending_load(&pending, START, ADA, 2, 800);
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn other_users_see_at_most_16_new_pending_jobs_per_minute() {
+    fn pending_load_visible_to_other_users_is_rate_limited() {
         let mut pending = PendingJobs::default();
         let total_pending = |pending: &PendingJobs, now| -> u32 {
             (0..40).map(|number| pending.pending_load_hundredths(now, BOB, host(number), Some(64), 0.0)).sum()
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn single_job_keeps_the_host_that_it_chose() {
+    fn single_job_is_not_redirected_to_larger_host() {
         assert_eq!(place_burst([4, 8, 2], 1), [1, 0, 0]);
     }
 

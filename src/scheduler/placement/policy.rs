@@ -123,7 +123,7 @@ impl Policy {
         let scale = f64::from(cores) / f64::from(host.cores.unwrap_or(0).max(1));
         let load = from_hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { scale } else { 1.0 };
         // A console user counts as one more job on each core.
-        let console_penalty = if UserPresence::is_avoided_for_console_user(host) { f64::from(cores) } else { 0.0 };
+        let console_penalty = if UserPresence::has_console_user_penalty(host) { f64::from(cores) } else { 0.0 };
         let expected_load = load + from_hundredths(host.pending_hundredths) + console_penalty;
         match *self {
             Self::Balanced { .. } => Cost::Balanced {

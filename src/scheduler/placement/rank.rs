@@ -51,7 +51,7 @@ impl<'a> Ranking<'a> {
             let thresholds = TieThresholds::new(best, policy.tie_tolerance(), median_core_count);
             self.eligible
                 .iter()
-                .filter(|ranked| thresholds.is_tied_by_cost(ranked) || thresholds.ranks_lower_only_for_its_size(ranked))
+                .filter(|ranked| thresholds.is_tied_by_cost(ranked) || thresholds.is_tied_except_for_size(ranked))
                 .count()
         })
     }
@@ -155,7 +155,7 @@ pub fn pick_best_hosts<'a>(
 #[derive(Debug, Default)]
 struct SmallerEquallyIdleHosts {
     /// The best host of the tie, the tie's end in cost order, and whether all its hosts are late.
-    tie_key: Option<(usize, usize, bool)>,
+    cache_key: Option<(usize, usize, bool)>,
     indices: Vec<usize>,
 }
 
@@ -168,7 +168,7 @@ fn shuffle_ties<'a>(
 ) -> Vec<RankedHost<'a>> {
     let is_late = |index: usize| sorted[index].host.state == HostState::Late;
     let mut is_picked = vec![false; sorted.len()];
-    let (mut best, mut end) = (0, 0);
+    let (mut best, mut tied_range_end) = (0, 0);
     let (mut fresh, mut late) = (Vec::new(), Vec::new());
     let mut order = Vec::with_capacity(sorted.len());
     // The hosts that may be as good as a tie that leads only by size.
@@ -185,26 +185,31 @@ fn shuffle_ties<'a>(
             best += 1;
         }
         let thresholds = TieThresholds::new(&sorted[best], tie_tolerance, median_core_count);
-        while end < sorted.len() && (end <= best || thresholds.is_tied_by_cost(&sorted[end])) {
-            if !is_picked[end] {
-                if is_late(end) { late.push(end) } else { fresh.push(end) }
+        while tied_range_end < sorted.len()
+            && (tied_range_end <= best || thresholds.is_tied_by_cost(&sorted[tied_range_end]))
+        {
+            if !is_picked[tied_range_end] {
+                if is_late(tied_range_end) { late.push(tied_range_end) } else { fresh.push(tied_range_end) }
             }
-            end += 1;
+            tied_range_end += 1;
         }
-        let (tie, tie_is_late) = if fresh.is_empty() { (&mut late, true) } else { (&mut fresh, false) };
-        indices_by_load = &indices_by_load[indices_by_load.iter().take_while(|index| **index < end).count()..];
+        let (tied_indices, are_tied_hosts_late) =
+            if fresh.is_empty() { (&mut late, true) } else { (&mut fresh, false) };
+        indices_by_load =
+            &indices_by_load[indices_by_load.iter().take_while(|index| **index < tied_range_end).count()..];
         // While the best host is unchanged, the set only loses the hosts that were picked.
-        if smaller_hosts.tie_key != Some((best, end, tie_is_late)) {
+        if smaller_hosts.cache_key != Some((best, tied_range_end, are_tied_hosts_late)) {
             let equally_idle =
                 indices_by_load.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted[*index]));
-            let is_candidate = |index: usize| index >= end && !is_picked[index] && is_late(index) == tie_is_late;
-            smaller_hosts.tie_key = Some((best, end, tie_is_late));
+            let is_candidate =
+                |index: usize| index >= tied_range_end && !is_picked[index] && is_late(index) == are_tied_hosts_late;
+            smaller_hosts.cache_key = Some((best, tied_range_end, are_tied_hosts_late));
             smaller_hosts.indices = equally_idle
-                .filter(|index| is_candidate(*index) && thresholds.ranks_lower_only_for_its_size(&sorted[*index]))
+                .filter(|index| is_candidate(*index) && thresholds.is_tied_except_for_size(&sorted[*index]))
                 .collect();
             smaller_hosts.indices.sort_unstable();
         }
-        let next = pick_among_tied_hosts(sorted, tie, &smaller_hosts.indices, rng);
+        let next = pick_among_tied_hosts(sorted, tied_indices, &smaller_hosts.indices, rng);
         if let Ok(index) = smaller_hosts.indices.binary_search(&next) {
             smaller_hosts.indices.remove(index);
         }

@@ -15,7 +15,7 @@ const MEMORY_COST_AT_4_GIB_FREE: f64 = 0.25;
 
 /// An order is acceptable if it gives no host more than this many quarters of its share. The best of a few very
 /// different hosts therefore stays first.
-const HOST_SHARE_MAX_IN_QUARTERS: u64 = 5;
+const PICK_SHARE_QUARTERS_MAX: u64 = 5;
 
 /// The median core count of the hosts that have any. With an even number of hosts it is the lower value, which a single
 /// misreporting host cannot raise.
@@ -38,23 +38,23 @@ pub(super) struct TieThresholds {
     /// A host that costs more only because it is smaller needs at least this many cores.
     median_core_count: u32,
     /// The maximum load per core of such a host.
-    load: f64,
+    max_load_per_core: f64,
     /// The maximum memory scarcity of such a host.
-    scarcity: f64,
+    memory_scarcity: f64,
 }
 
 impl TieThresholds {
     /// The thresholds for `best`. A delta of zero requests the exact order.
-    pub fn new(best: &RankedHost<'_>, delta: f64, median_core_count: u32) -> Self {
-        let (load, scarcity) = match best.cost {
-            Cost::Balanced { memory_cost: scarcity, .. } if delta > 0.0 => {
-                (load_per_core(best) + delta, scarcity.max(MEMORY_COST_AT_4_GIB_FREE))
+    pub fn new(best: &RankedHost<'_>, tie_tolerance: f64, median_core_count: u32) -> Self {
+        let (max_load_per_core, memory_scarcity) = match best.cost {
+            Cost::Balanced { memory_cost: memory_scarcity, .. } if tie_tolerance > 0.0 => {
+                (load_per_core(best) + tie_tolerance, memory_scarcity.max(MEMORY_COST_AT_4_GIB_FREE))
             }
             Cost::Balanced { .. } | Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => {
                 (f64::NEG_INFINITY, 0.0)
             }
         };
-        Self { max_cost: best.cost.total() + delta, median_core_count, load, scarcity }
+        Self { max_cost: best.cost.total() + tie_tolerance, median_core_count, max_load_per_core, memory_scarcity }
     }
 
     /// Whether the host is tied by cost alone.
@@ -64,20 +64,22 @@ impl TieThresholds {
 
     /// Whether the host is equally idle.
     pub fn is_equally_idle(&self, host: &RankedHost<'_>) -> bool {
-        load_per_core(host) <= self.load
+        load_per_core(host) <= self.max_load_per_core
     }
 
     /// Whether the host ranks lower only because of its size.
-    pub fn ranks_lower_only_for_its_size(&self, host: &RankedHost<'_>) -> bool {
-        let Cost::Balanced { memory_cost: scarcity, .. } = host.cost else { return false };
-        host.cores >= self.median_core_count && self.is_equally_idle(host) && scarcity <= self.scarcity
+    pub fn is_tied_except_for_size(&self, host: &RankedHost<'_>) -> bool {
+        let Cost::Balanced { memory_cost: memory_scarcity, .. } = host.cost else { return false };
+        host.cores >= self.median_core_count && self.is_equally_idle(host) && memory_scarcity <= self.memory_scarcity
     }
 }
 
 /// The load per core before the job starts. It is infinite under policies that ignore host size.
 pub(super) fn load_per_core(host: &RankedHost<'_>) -> f64 {
     match host.cost {
-        Cost::Balanced { load_cost: crowding, .. } => crowding - 1.0 / f64::from(host.cores),
+        Cost::Balanced { load_cost: projected_load_per_core, .. } => {
+            projected_load_per_core - 1.0 / f64::from(host.cores)
+        }
         Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => f64::INFINITY,
     }
 }
@@ -91,17 +93,17 @@ pub(super) fn pick_among_tied_hosts(
     rng: &mut SeededRng,
 ) -> usize {
     let cores = |index: &usize| u64::from(sorted[*index].cores);
-    let (mut largest, mut total_cores) = (0, 0);
+    let (mut largest_core_count, mut total_cores) = (0, 0);
     // Without smaller hosts the totals are not needed, and computing them would make ranking quadratic.
     if !smaller_host_indices.is_empty() {
         for index in tied_indices.iter() {
-            largest = largest.max(cores(index));
+            largest_core_count = largest_core_count.max(cores(index));
             total_cores += cores(index);
         }
         total_cores += smaller_host_indices.iter().map(cores).sum::<u64>();
     }
     if smaller_host_indices.is_empty()
-        || total_cores * 4 <= largest * tied_indices.len() as u64 * HOST_SHARE_MAX_IN_QUARTERS
+        || total_cores * 4 <= largest_core_count * tied_indices.len() as u64 * PICK_SHARE_QUARTERS_MAX
     {
         return tied_indices.swap_remove(rng.below(tied_indices.len()));
     }

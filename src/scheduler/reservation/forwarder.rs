@@ -70,13 +70,13 @@ enum ClaimState {
 
 impl OutgoingClaim {
     /// Whether an answer to one claim also answers the other.
-    fn asks_the_same_as(&self, other: &Self) -> bool {
+    fn is_same_request_as(&self, other: &Self) -> bool {
         let intent = |outgoing: &Self| outgoing.details.as_ref().map(|details| details.intent);
         self.claim == other.claim && intent(self) == intent(other)
     }
 
     /// Whether the host will send a wake-up when this refusal no longer holds.
-    fn is_lasting_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
+    fn is_cacheable_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
         let is_queued = self.details.is_some() && self.claim.waits && self.claim.fitting != 0;
         is_queued
             && details.shortfall != Some(0)
@@ -94,7 +94,7 @@ impl ClaimForwarder {
     ) -> Option<(ClaimAnswer, AnswerDetails)> {
         let (key, is_full) = ((outgoing.host, outgoing.claim.request), self.claims.len() >= CLAIMS_MAX);
         match self.claims.get_mut(&key) {
-            Some(tracked) if tracked.outgoing.asks_the_same_as(outgoing) => {
+            Some(tracked) if tracked.outgoing.is_same_request_as(outgoing) => {
                 let age = now.since(tracked.sent_at);
                 let is_old_client = RequestId::decode(outgoing.claim.request).is_none();
                 match tracked.state {
@@ -110,7 +110,7 @@ impl ClaimForwarder {
                         if age < REFUSAL_LIFETIME
                             && !tracked.was_woken
                             && tracked.outgoing == *outgoing
-                            && outgoing.is_lasting_refusal(answer, details) =>
+                            && outgoing.is_cacheable_refusal(answer, details) =>
                     {
                         return Some((answer, details));
                     }
@@ -162,10 +162,10 @@ impl ClaimForwarder {
     /// last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
         self.claims.retain(|(_, request), tracked| {
-            let awaits_job_takeover = tracked.state == ClaimState::Granted && expects_holder(*request);
+            let is_awaiting_holder = tracked.state == ClaimState::Granted && expects_holder(*request);
             let is_releasing_grant = tracked.was_granted && tracked.outgoing.claim.count == 0;
             now.since(tracked.sent_at)
-                <= if awaits_job_takeover || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME }
+                <= if is_awaiting_holder || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME }
         });
         let cancelled = self.claims.values().filter(|tracked| tracked.outgoing.claim.count == 0);
         self.outbox.extend(cancelled.map(|tracked| tracked.outgoing.clone()));
@@ -174,7 +174,7 @@ impl ClaimForwarder {
     /// Cancels the claims of dead clients. A grant is first left for its minimum lifetime, because the client may have
     /// started a background job without a holder.
     pub fn cancel_dead_client_claims(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
-        let mut checked = BTreeMap::new();
+        let mut is_alive_by_pid = BTreeMap::new();
         for tracked in self.claims.values_mut() {
             let is_recent_grant =
                 tracked.state == ClaimState::Granted && now.since(tracked.sent_at) < UNUSED_GRANT_LIFETIME;
@@ -183,7 +183,7 @@ impl ClaimForwarder {
             };
             // An older client starts its job after 200 ms of silence, without collecting the grant.
             if RequestId::decode(tracked.outgoing.claim.request).is_some()
-                && !*checked.entry(pid).or_insert_with(|| is_alive(pid))
+                && !*is_alive_by_pid.entry(pid).or_insert_with(|| is_alive(pid))
             {
                 tracked.outgoing.claim = tracked.outgoing.claim.cancellation();
                 if let Some(details) = &mut tracked.outgoing.details {
@@ -256,7 +256,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn unchanged_claim_is_only_refreshed_slowly() {
+    fn unchanged_claim_is_resent_only_after_cached_refusal_expires() {
         let (outgoing, next_round) = (detailed(details()), NOW.after(Duration::from_secs(1)));
         let mut forwarder = refused(&outgoing, 4);
         assert_eq!(forwarder.claim(next_round, &outgoing, None), Some((ClaimAnswer::NotNow(4), NO_DETAILS)));
@@ -266,7 +266,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn changed_or_woken_claim_is_sent_at_once() {
+    fn claim_is_resent_immediately_after_change_or_wakeup() {
         let outgoing = detailed(details());
         let intent = ClaimIntent { set_aside: true, is_probe: false };
         for changed in [ClaimDetails { intent, ..details() }, ClaimDetails { followers: 7, ..details() }] {
@@ -280,7 +280,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn dead_client_keeps_nothing_set_aside() {
+    fn set_aside_claim_is_cancelled_when_client_dies() {
         let intent = ClaimIntent { set_aside: true, is_probe: true };
         let mut forwarder = refused(&detailed(ClaimDetails { intent, ..details() }), 0);
         forwarder.cancel_dead_client_claims(NOW, |_| false);

@@ -29,7 +29,7 @@ use measurements::Measurements;
 use plan::{Plan, Pool};
 use queue::Queue;
 use request::Demand;
-use set_aside::{Beneficiary, SetAsideLimit};
+use set_aside::{SetAsideLimit, SetAsideRequest};
 use usage::UsageAccounts;
 pub use views::RunningJob;
 
@@ -46,7 +46,7 @@ pub const JOB_START_TIMEOUT: Duration = Duration::from_secs(120);
 pub const RESTART_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A job is assumed to have allocated its memory this long after its start.
-const MEMORY_PROMISE_DURATION: Duration = Duration::from_secs(60);
+const MEMORY_ALLOCATION_PERIOD: Duration = Duration::from_secs(60);
 
 /// Number of finished requests remembered, so that a delayed claim does not revive one.
 const FINISHED_REQUESTS_MAX: usize = 256;
@@ -134,8 +134,8 @@ impl ReservationLedger {
         self.advance(now);
         self.measured.record_host(now, sample);
         for grant in &mut self.grants {
-            if grant.holder.as_ref().is_some_and(|holder| now.since(holder.arrived_at) >= MEMORY_PROMISE_DURATION) {
-                grant.promised_memory_mib = 0;
+            if grant.holder.as_ref().is_some_and(|holder| now.since(holder.arrived_at) >= MEMORY_ALLOCATION_PERIOD) {
+                grant.pending_allocation_mib = 0;
             }
         }
         self.replan(now);
@@ -144,9 +144,9 @@ impl ReservationLedger {
     /// Records the GPUs that other networks on this machine have reserved. They displace unclaimed grants.
     pub fn set_foreign_gpus(&mut self, now: Timestamp, gpu_mask: u32) {
         self.advance(now);
-        let unmarked = std::mem::replace(&mut self.measured.foreign_gpus, gpu_mask) & !gpu_mask;
-        if unmarked != 0 {
-            self.measured.record_release(now, unmarked);
+        let unlocked_gpu_mask = std::mem::replace(&mut self.measured.foreign_gpus, gpu_mask) & !gpu_mask;
+        if unlocked_gpu_mask != 0 {
+            self.measured.record_release(now, unlocked_gpu_mask);
             self.needs_sample = true;
         }
         self.grants.retain(|grant| grant.holder.is_some() || grant.gpu_mask() & gpu_mask == 0);
@@ -155,8 +155,8 @@ impl ReservationLedger {
 
     /// Accounts for `duration` in which no grant, waiter or sample changes, without moving the clock. This lets a simulation
     /// skip the repeated claims and renewals of such a time.
-    pub fn skip_quiet_time(&mut self, duration: Duration) {
-        self.account_for(duration);
+    pub fn fast_forward(&mut self, duration: Duration) {
+        self.account_elapsed_time(duration);
         self.replan(self.updated_at);
     }
 
@@ -181,37 +181,38 @@ impl ReservationLedger {
     fn advance(&mut self, now: Timestamp) {
         if self.updated_at < now {
             let elapsed = now.since(std::mem::replace(&mut self.updated_at, now));
-            self.account_for(elapsed);
+            self.account_elapsed_time(elapsed);
             self.queue.expire(now);
         }
         self.end_grants(now, |grant| grant.has_expired(now));
     }
 
-    fn account_for(&mut self, elapsed: Duration) {
+    fn account_elapsed_time(&mut self, elapsed: Duration) {
         self.usage.advance(elapsed);
         self.measured.advance(elapsed, self.reserved_resources().cpus.into());
         let first_set_aside = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
-        let beneficiary = first_set_aside.map(|(index, allotment)| {
+        let set_aside_request = first_set_aside.map(|(index, allotment)| {
             let demand = &self.queue.entries[*index].request.demand;
             let busy_gpus = demand.fitting & self.measured.all_gpus & !self.plan.free.devices;
-            Beneficiary {
+            SetAsideRequest {
                 share: self.missing_share(Pool::default(), demand),
-                awaited_gpus: if allotment.offered.lacks_devices(demand) { busy_gpus } else { 0 },
+                awaited_gpus: if allotment.available.lacks_devices(demand) { busy_gpus } else { 0 },
             }
         });
         if let Some((index, _)) = first_set_aside {
             self.queue.entries[*index].set_aside_time += elapsed;
         }
-        self.set_aside_limit.advance(elapsed, beneficiary);
+        self.set_aside_limit.advance(elapsed, set_aside_request);
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
             if allotment.is_set_aside && entry.request.user.name().is_none() {
-                let gpu_seconds = f64::from(allotment.kept.devices.count_ones()) * elapsed.as_secs_f64();
+                let gpu_seconds = f64::from(allotment.withheld.devices.count_ones()) * elapsed.as_secs_f64();
                 entry.charged_gpu_seconds += gpu_seconds;
                 self.credits.charge(self.updated_at, &entry.request.user, gpu_seconds);
             }
-            let is_fruitless = entry.request.intent.set_aside && !allotment.is_set_aside;
-            entry.fruitless_time = if is_fruitless { entry.fruitless_time + elapsed } else { Duration::ZERO };
+            let is_set_aside_unmet = entry.request.intent.set_aside && !allotment.is_set_aside;
+            entry.unmet_set_aside_time =
+                if is_set_aside_unmet { entry.unmet_set_aside_time + elapsed } else { Duration::ZERO };
             if self.set_aside_limit.is_paused() {
                 entry.set_aside_time = Duration::ZERO;
             }
@@ -227,16 +228,17 @@ impl ReservationLedger {
     }
 
     /// Whether the holders have had time to return after a restart, and the samples that `demand` needs are there.
-    fn has_current_state_for(&self, now: Timestamp, demand: &Demand) -> bool {
-        let is_restored = now.since(self.started_at) >= RESTART_GRACE_PERIOD;
-        (!demand.has_gpus() || is_restored && self.measured.has_recent_gpu_sample(now))
-            && (!demand.has_amounts() || is_restored && self.measured.host_sampled_at.is_some())
+    fn has_fresh_data_for(&self, now: Timestamp, demand: &Demand) -> bool {
+        let is_past_restart_grace = now.since(self.started_at) >= RESTART_GRACE_PERIOD;
+        (!demand.has_gpus() || is_past_restart_grace && self.measured.has_recent_gpu_sample(now))
+            && (!demand.needs_cpus_or_memory() || is_past_restart_grace && self.measured.host_sampled_at.is_some())
     }
 
     /// Whether a waiter with `demand` can be served now, if it fits.
     fn is_ready_for(&self, now: Timestamp, demand: &Demand) -> bool {
-        let yields_to_late_job = now < self.late_job_priority_end && (demand.has_gpus() || demand.has_amounts());
-        self.has_current_state_for(now, demand) && !yields_to_late_job
+        let yields_to_late_job =
+            now < self.late_job_priority_end && (demand.has_gpus() || demand.needs_cpus_or_memory());
+        self.has_fresh_data_for(now, demand) && !yields_to_late_job
     }
 
     fn mark_request_finished(&mut self, request: u64) {

@@ -14,10 +14,10 @@ use crate::model::job::{ClaimDetails, ClaimIntent, JobId, JobRequest, WAITING_JO
 use crate::model::reservation::{ProcessToken, QueuePosition, WaitStatus};
 
 /// More than one, so that a user is still queued at every host while one request starts.
-const TURNS_PER_SHAPE: usize = 3;
+const ACTIVE_JOBS_PER_GROUP_MAX: usize = 3;
 
 /// Bounds the claims of a user whose requests all differ.
-const TURNS_PER_USER_MAX: usize = 32;
+const ACTIVE_JOBS_PER_USER_MAX: usize = 32;
 
 /// A process that is silent for this long has been stopped. Sleeping ones renew their subscription every 30 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -32,7 +32,7 @@ const MICROS_PER_SECOND: u64 = 1_000_000;
 
 /// The present by both clocks. Only the wall clock means anything to other hosts.
 #[derive(Clone, Copy, Debug)]
-pub struct QueueTime {
+pub struct ClockReadings {
     /// The monotonic clock.
     pub now: Timestamp,
     /// The wall clock.
@@ -105,7 +105,7 @@ struct Entry {
     submitted_at: Timestamp,
     processes: Vec<ProcessToken>,
     reason: Option<WaitReason>,
-    is_stuck: bool,
+    is_avoiding_hosts: bool,
     position: QueuePosition,
     first_turn_unix_seconds: Option<u64>,
     followers: u32,
@@ -113,8 +113,13 @@ struct Entry {
 
 impl LocalQueue {
     /// Registers all of `jobs` or none. Their turns are assigned by the next other call, because more may follow.
-    pub fn enqueue(&mut self, time: QueueTime, client: QueueClient, jobs: Vec<JobRequest>) -> Result<(), QueueFull> {
-        self.check_room(client.uid, &jobs)?;
+    pub fn enqueue(
+        &mut self,
+        time: ClockReadings,
+        client: QueueClient,
+        jobs: Vec<JobRequest>,
+    ) -> Result<(), QueueFull> {
+        self.check_user_job_limit(client.uid, &jobs)?;
         for job in jobs {
             self.last_registration_micros = time.unix_micros.max(self.last_registration_micros + 1);
             let submitted =
@@ -127,32 +132,32 @@ impl LocalQueue {
     /// Registers `job` if necessary, and records its status.
     pub fn report_waiting(
         &mut self,
-        time: QueueTime,
+        time: ClockReadings,
         client: QueueClient,
         job: JobRequest,
         status: WaitStatus,
     ) -> Result<QueuePosition, QueueFull> {
-        self.check_room(client.uid, std::slice::from_ref(&job))?;
+        self.check_user_job_limit(client.uid, std::slice::from_ref(&job))?;
         let user = self.users.entry(client.uid).or_default();
         let key = user.register(time, client, job, status.submitted_unix_micros);
         if let Some(entry) = user.entries.get_mut(&key) {
-            let before = (entry.is_starting(), entry.is_stuck);
-            (entry.reason, entry.is_stuck) = (status.reason, status.is_stuck);
-            user.are_turns_outdated |= before != (entry.is_starting(), entry.is_stuck);
+            let before = (entry.is_starting(), entry.is_avoiding_hosts);
+            (entry.reason, entry.is_avoiding_hosts) = (status.reason, status.is_avoiding_hosts);
+            user.are_turns_outdated |= before != (entry.is_starting(), entry.is_avoiding_hosts);
         }
         user.assign_turns(time, &mut self.processes_to_wake);
         Ok(user.entries[&key].position)
     }
 
     /// Withdraws the client's registration of the jobs. A job stays while another process has registered it.
-    pub fn dequeue(&mut self, time: QueueTime, client: QueueClient, ids: &[JobId]) {
+    pub fn dequeue(&mut self, time: ClockReadings, client: QueueClient, ids: &[JobId]) {
         let Some(user) = self.users.get_mut(&client.uid) else { return };
         user.withdraw(|id, token| token == client.token && ids.contains(&id));
         user.assign_turns(time, &mut self.processes_to_wake);
     }
 
     /// The client's jobs that have their turn, oldest first.
-    pub fn turns(&mut self, time: QueueTime, client: QueueClient) -> Vec<JobId> {
+    pub fn turns(&mut self, time: ClockReadings, client: QueueClient) -> Vec<JobId> {
         self.record_activity(time, client);
         let entries = self.users.get(&client.uid).into_iter().flat_map(|user| user.entries.values());
         entries
@@ -162,7 +167,7 @@ impl LocalQueue {
     }
 
     /// Notes that the client is running.
-    pub fn record_activity(&mut self, time: QueueTime, client: QueueClient) {
+    pub fn record_activity(&mut self, time: ClockReadings, client: QueueClient) {
         let Some(user) = self.users.get_mut(&client.uid) else { return };
         user.record_activity(time.now, client.token);
         user.assign_turns(time, &mut self.processes_to_wake);
@@ -172,7 +177,7 @@ impl LocalQueue {
     #[must_use]
     pub fn claim_details(
         &self,
-        time: QueueTime,
+        time: ClockReadings,
         uid: u32,
         user: String,
         job: &JobRequest,
@@ -199,7 +204,7 @@ impl LocalQueue {
     }
 
     /// Removes the jobs of dead processes, and passes over those of stopped ones.
-    pub fn tick(&mut self, time: QueueTime, is_alive: impl Fn(u32) -> bool) {
+    pub fn tick(&mut self, time: ClockReadings, is_alive: impl Fn(u32) -> bool) {
         self.users.retain(|_, user| {
             user.remove_dead_processes(time.now, &is_alive);
             user.assign_turns(time, &mut self.processes_to_wake);
@@ -239,7 +244,7 @@ impl LocalQueue {
         self.users.is_empty()
     }
 
-    fn check_room(&self, uid: u32, jobs: &[JobRequest]) -> Result<(), QueueFull> {
+    fn check_user_job_limit(&self, uid: u32, jobs: &[JobRequest]) -> Result<(), QueueFull> {
         let Some(user) = self.users.get(&uid) else { return Ok(()) };
         let new_count = jobs.iter().filter(|job| !user.submission_times.contains_key(&job.id)).count();
         if user.entries.len() + new_count <= WAITING_JOBS_PER_USER_MAX { Ok(()) } else { Err(QueueFull) }
@@ -248,7 +253,7 @@ impl LocalQueue {
 
 impl UserQueue {
     /// Returns the key of the job's entry.
-    fn register(&mut self, time: QueueTime, client: QueueClient, job: JobRequest, submitted: u64) -> (u64, JobId) {
+    fn register(&mut self, time: ClockReadings, client: QueueClient, job: JobRequest, submitted: u64) -> (u64, JobId) {
         let process = Process { pid: client.pid, last_heard: time.now, is_silent: false, has_turn: false };
         self.processes.entry(client.token).or_insert(process);
         self.record_activity(time.now, client.token);
@@ -258,7 +263,7 @@ impl UserQueue {
             request: job,
             processes: Vec::new(),
             reason: None,
-            is_stuck: false,
+            is_avoiding_hosts: false,
             position: QueuePosition { has_turn: false, ahead: 0 },
             first_turn_unix_seconds: None,
             followers: 0,
@@ -301,8 +306,10 @@ impl UserQueue {
         }
         let (mut dead, mut checks_left) = (BTreeSet::new(), PROCESS_CHECKS_PER_TICK);
         let last_checked = self.last_checked_process;
-        let later = self.processes.iter().filter(|(token, _)| Some(**token) > last_checked);
-        for (token, process) in later.chain(self.processes.iter().filter(|(token, _)| Some(**token) <= last_checked)) {
+        let processes_after_cursor = self.processes.iter().filter(|(token, _)| Some(**token) > last_checked);
+        for (token, process) in
+            processes_after_cursor.chain(self.processes.iter().filter(|(token, _)| Some(**token) <= last_checked))
+        {
             if checks_left == 0 && !process.has_turn {
                 continue;
             }
@@ -320,7 +327,7 @@ impl UserQueue {
 
     /// Gives turns to the oldest request of every shape, then to the second oldest, and so on. Stuck requests count as
     /// another shape. A request that is starting keeps its turn without using one up.
-    fn assign_turns(&mut self, time: QueueTime, processes_to_wake: &mut BTreeSet<ProcessToken>) {
+    fn assign_turns(&mut self, time: ClockReadings, processes_to_wake: &mut BTreeSet<ProcessToken>) {
         if !std::mem::take(&mut self.are_turns_outdated) {
             return;
         }
@@ -329,18 +336,19 @@ impl UserQueue {
         let (mut groups, mut candidates) = (BTreeMap::<(u64, bool), (usize, usize)>::new(), Vec::new());
         for (index, entry) in self.entries.values().enumerate() {
             if !entry.is_starting() && entry.processes.iter().any(is_running) {
-                let (size, oldest) = groups.entry((entry.request.shape, entry.is_stuck)).or_insert((0, index));
-                candidates.extend((*size < TURNS_PER_SHAPE).then_some((*size, index, *oldest)));
+                let (size, oldest) = groups.entry((entry.request.shape, entry.is_avoiding_hosts)).or_insert((0, index));
+                candidates.extend((*size < ACTIVE_JOBS_PER_GROUP_MAX).then_some((*size, index, *oldest)));
                 *size += 1;
             }
         }
         candidates.sort_unstable();
-        candidates.truncate(TURNS_PER_USER_MAX);
+        candidates.truncate(ACTIVE_JOBS_PER_USER_MAX);
         // The oldest request of a group stands for its sleeping members, or the user's oldest if the whole group sleeps.
         let mut followers: BTreeMap<usize, usize> = candidates.iter().map(|(_, index, _)| (*index, 0)).collect();
         for (size, oldest) in groups.into_values() {
-            let awake = candidates.iter().filter(|(_, _, group)| *group == oldest).count();
-            *followers.entry(if awake > 0 { oldest } else { candidates[0].1 }).or_default() += size - awake;
+            let active_count = candidates.iter().filter(|(_, _, group)| *group == oldest).count();
+            *followers.entry(if active_count > 0 { oldest } else { candidates[0].1 }).or_default() +=
+                size - active_count;
         }
         self.processes.values_mut().for_each(|process| process.has_turn = false);
         for (index, entry) in self.entries.values_mut().enumerate() {

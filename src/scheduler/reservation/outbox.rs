@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn detailed_claims_are_batched_in_order() {
+    fn claims_with_job_details_are_batched_in_order() {
         let mut outbox = ClaimOutbox::default();
         (0..1_000).for_each(|waiter| {
             outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: Some(details()) })
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn released_claims_are_paced_and_never_batched() {
+    fn legacy_claims_are_rate_limited_and_never_batched() {
         let mut outbox = ClaimOutbox::default();
         (0..1_000).for_each(|waiter| {
             outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: None })

@@ -11,7 +11,7 @@ mod set_aside;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use set_aside::SetAsideChoice;
+use set_aside::SetAsideHostSelector;
 
 use crate::model::job::{AnswerDetails, ClaimIntent, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, WAITERS_AHEAD_MASK};
@@ -93,14 +93,14 @@ pub struct Waiter {
     host_count: usize,
     /// Whether smaller requests could keep overtaking this one.
     needs_set_aside: bool,
-    set_aside: SetAsideChoice,
+    set_aside: SetAsideHostSelector,
     is_probing: bool,
     /// This round began by asking for grants, although it is probing now.
-    has_failed_to_take: bool,
+    got_too_few_grants: bool,
     /// The hosts that have granted the request in this round.
     granting_hosts: Vec<NodeId>,
     /// How many of them are older, and so cannot be probed.
-    older_ready_count: usize,
+    ready_legacy_host_count: usize,
 }
 
 impl Waiter {
@@ -121,18 +121,18 @@ impl Waiter {
             answer_timeout: ANSWER_TIMEOUT,
             host_count: 1,
             needs_set_aside: false,
-            set_aside: SetAsideChoice::default(),
+            set_aside: SetAsideHostSelector::default(),
             is_probing: false,
-            has_failed_to_take: false,
+            got_too_few_grants: false,
             granting_hosts: Vec::new(),
-            older_ready_count: 0,
+            ready_legacy_host_count: 0,
         }
     }
 
     /// Describes the job: its number of hosts, and whether it asks for CPUs or memory.
     #[must_use]
-    pub fn with_job(self, hosts: u16, has_amounts: bool) -> Self {
-        let is_large = hosts > 1 || self.gpus_per_host > 1 || has_amounts;
+    pub fn with_job(self, hosts: u16, needs_cpus_or_memory: bool) -> Self {
+        let is_large = hosts > 1 || self.gpus_per_host > 1 || needs_cpus_or_memory;
         Self {
             host_count: hosts.max(1).into(),
             needs_set_aside: is_large && self.wait_limit != WaitLimit::None,
@@ -224,15 +224,15 @@ impl Waiter {
     }
 
     /// Returns the cancellations of this round's grants, which were too few. Their hosts keep the resources set aside.
-    pub fn return_partial_grants(&mut self) -> Vec<(NodeId, Claim)> {
+    pub fn cancel_partial_grants(&mut self) -> Vec<(NodeId, Claim)> {
         let hosts = std::mem::take(&mut self.granting_hosts);
         if !hosts.is_empty() {
             self.extend_answer_timeout();
         }
         if self.needs_set_aside && self.host_count > 1 {
-            self.older_ready_count = hosts.iter().filter(|host| !self.set_aside.record_grant(**host)).count();
+            self.ready_legacy_host_count = hosts.iter().filter(|host| !self.set_aside.record_grant(**host)).count();
             self.set_aside.choose(self.last_claim_at, self.host_count, self.attempt_by_host.len());
-            self.has_failed_to_take |= !self.is_probing;
+            self.got_too_few_grants |= !self.is_probing;
             self.is_probing = self.set_aside.has_answers();
         }
         self.close_claims(self.wait_limit != WaitLimit::None, |host| hosts.contains(&host))
@@ -250,7 +250,7 @@ impl Waiter {
     }
 
     /// Returns, once, a host that has stopped setting resources aside for this request.
-    pub fn take_expired_set_aside(&mut self) -> Option<NodeId> {
+    pub fn take_expired_set_aside_host(&mut self) -> Option<NodeId> {
         self.set_aside.expired_host.take()
     }
 
@@ -286,12 +286,12 @@ impl Waiter {
     /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
     pub fn end_round(&mut self, now: Timestamp) -> Option<Duration> {
         let is_best_host_not_ready = matches!(self.most_promising_host(), Some((BlockReason::Settling, _)));
-        let retry_timeout_without_queue = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
+        let no_wait_retry_timeout = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
             BlockReason::Settling => HOST_NOT_READY_TIMEOUT,
             BlockReason::Queued(_) => RETRY_TIMEOUT_AFTER_REFUSAL,
             BlockReason::Silent => RETRY_TIMEOUT_WITHOUT_ANSWER,
         });
-        let retry_timeout_without_queue = retry_timeout_without_queue.max().unwrap_or_default();
+        let no_wait_retry_timeout = no_wait_retry_timeout.max().unwrap_or_default();
         if !is_best_host_not_ready {
             self.hosts_last_ready_at = now;
         }
@@ -303,7 +303,7 @@ impl Waiter {
         };
         let delay = if self.plan_next_round(now) { Duration::ZERO } else { delay };
         let (limit, delay) = match self.wait_limit {
-            WaitLimit::None => (retry_timeout_without_queue, HOST_NOT_READY_POLL_INTERVAL),
+            WaitLimit::None => (no_wait_retry_timeout, HOST_NOT_READY_POLL_INTERVAL),
             // A short wait must not fail where no wait would succeed.
             WaitLimit::For(limit) if is_best_host_not_ready => (limit.max(HOST_NOT_READY_TIMEOUT), delay),
             WaitLimit::For(limit) => (limit, delay),
@@ -315,19 +315,19 @@ impl Waiter {
 
     /// Chooses the hosts for setting aside. Returns true if the probes found enough hosts ready.
     fn plan_next_round(&mut self, now: Timestamp) -> bool {
-        let ready_count = self.set_aside.ready_count() + std::mem::take(&mut self.older_ready_count);
-        let has_failed_to_take = std::mem::take(&mut self.has_failed_to_take);
-        let are_enough_ready = self.is_probing && !has_failed_to_take && ready_count >= self.host_count;
+        let ready_count = self.set_aside.ready_count() + std::mem::take(&mut self.ready_legacy_host_count);
+        let got_too_few_grants = std::mem::take(&mut self.got_too_few_grants);
+        let are_enough_hosts_ready = self.is_probing && !got_too_few_grants && ready_count >= self.host_count;
         if self.needs_set_aside {
             self.set_aside.choose(now, self.host_count, self.attempt_by_host.len());
-            self.is_probing = self.host_count > 1 && self.set_aside.has_answers() && !are_enough_ready;
+            self.is_probing = self.host_count > 1 && self.set_aside.has_answers() && !are_enough_hosts_ready;
         }
-        if are_enough_ready {
+        if are_enough_hosts_ready {
             self.extend_answer_timeout();
         }
         self.set_aside.end_round();
         self.granting_hosts.clear();
-        are_enough_ready
+        are_enough_hosts_ready
     }
 }
 
@@ -392,21 +392,21 @@ mod tests {
             waiter.record_answer_details(now, host, AnswerDetails { reason: Some(WaitReason::Gpus), shortfall });
             waiter.interpret_answer(now, host, Some(ClaimAnswer::NotNow(0)));
         }
-        assert_eq!(waiter.return_partial_grants(), []);
+        assert_eq!(waiter.cancel_partial_grants(), []);
         (waiter.end_round(now).unwrap(), waiter.set_aside_hosts().map(NodeId::as_u64).collect())
     }
 
     #[test]
-    fn set_aside_host_is_kept_until_it_declines() {
+    fn waiter_keeps_host_until_it_stops_setting_resources_aside() {
         let mut waiter = waiter(WaitLimit::Forever).with_job(1, true);
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(50), Some(25), None]).1, [1]);
         assert_eq!(refuse_all(&mut waiter, 1, &[Some(5), Some(25), None]).1, [1]);
         assert_eq!(refuse_all(&mut waiter, 2, &[Some(5), None, None]).1, [0]);
-        assert_eq!([(); 2].map(|()| waiter.take_expired_set_aside()), [Some(NodeId::from_u64(1)), None]);
+        assert_eq!([(); 2].map(|()| waiter.take_expired_set_aside_host()), [Some(NodeId::from_u64(1)), None]);
     }
 
     #[test]
-    fn silent_set_aside_host_is_replaced_eventually() {
+    fn unresponsive_set_aside_host_is_replaced_after_two_minutes() {
         let mut waiter = waiter(WaitLimit::Forever).with_job(1, true);
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(50), Some(25)]).1, [1]);
         assert_eq!(refuse_all(&mut waiter, 120, &[Some(50)]).1, [1]);
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_willing_hosts_set_nothing_aside() {
+    fn nothing_is_set_aside_if_too_few_hosts_accept() {
         let mut waiter = waiter(WaitLimit::Forever).with_job(2, false);
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(0), None]).1, [0]);
         assert_eq!(refuse_all(&mut waiter, 10, &[Some(0), None]).1, [0_u64; 0]);
@@ -422,14 +422,17 @@ mod tests {
     }
 
     #[test]
-    fn small_or_impatient_request_sets_nothing_aside() {
-        for (wait_limit, has_amounts) in [(WaitLimit::Forever, false), (WaitLimit::None, true)] {
-            assert_eq!(refuse_all(&mut waiter(wait_limit).with_job(1, has_amounts), 0, &[Some(25)]).1, [0_u64; 0]);
+    fn small_or_no_wait_request_sets_nothing_aside() {
+        for (wait_limit, needs_cpus_or_memory) in [(WaitLimit::Forever, false), (WaitLimit::None, true)] {
+            assert_eq!(
+                refuse_all(&mut waiter(wait_limit).with_job(1, needs_cpus_or_memory), 0, &[Some(25)]).1,
+                [0_u64; 0]
+            );
         }
     }
 
     #[test]
-    fn multi_host_request_collects_the_first_ready_hosts() {
+    fn multi_host_request_switches_to_hosts_that_become_free() {
         let mut waiter = waiter(WaitLimit::Forever).with_job(2, false);
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(25), Some(50), Some(75), Some(75)]).1, [0, 1]);
         assert_eq!(refuse_all(&mut waiter, 1, &[Some(25), Some(50), Some(0), Some(75)]).1, [0, 2]);

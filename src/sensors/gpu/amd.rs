@@ -95,7 +95,7 @@ fn read_gpu_usage(
         directory_entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
     let activity = GpuActivity {
         compute_pids: node.and_then(|node| node.process_ids(machine)),
-        graphics: if has_display { GraphicsUsage::Desktop } else { GraphicsUsage::Unlisted },
+        graphics: if has_display { GraphicsUsage::Desktop } else { GraphicsUsage::Unreported },
         used_bytes: read_memory("used"),
         is_exclusive: false,
     };
@@ -124,7 +124,7 @@ fn model(machine: &LocalMachine, device: &Path) -> String {
             && u8::from_str_radix(columns.next()?, 16) == u8::from_str_radix(&revision, 16);
         is_match.then(|| columns.next()).flatten().map(str::to_owned)
     };
-    let name_from_libdrm = || read(&machine.share.join("libdrm/amdgpu.ids"))?.lines().find_map(matching_name);
+    let name_from_libdrm = || read(&machine.usr_share.join("libdrm/amdgpu.ids"))?.lines().find_map(matching_name);
     let full_name = read_text(&device.join("product_name")).or_else(name_from_libdrm);
     full_name.map_or_else(|| format!("AMD {device_id}"), |full_name| full_name.trim_start_matches("AMD ").to_owned())
 }

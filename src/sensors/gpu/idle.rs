@@ -53,12 +53,12 @@ pub(super) enum GraphicsUsage {
     /// There are none.
     Absent,
     /// They hold this many bytes.
-    Holding(u64),
+    KnownBytes(u64),
     /// There may be a desktop of unknown size.
     Desktop,
     /// There is no sign of a desktop, but something may render off screen.
     #[default]
-    Unlisted,
+    Unreported,
 }
 
 impl FreeGpuThresholds {
@@ -97,8 +97,8 @@ impl FreeGpuThresholds {
         }
         let (total, used) = gpu.memory_total_bytes.zip(activity.used_bytes)?;
         let desktop_bytes = match activity.graphics {
-            GraphicsUsage::Absent | GraphicsUsage::Unlisted => 0,
-            GraphicsUsage::Holding(bytes) => bytes.min(DESKTOP_VRAM_BYTES_MAX).min(total / 2),
+            GraphicsUsage::Absent | GraphicsUsage::Unreported => 0,
+            GraphicsUsage::KnownBytes(bytes) => bytes.min(DESKTOP_VRAM_BYTES_MAX).min(total / 2),
             GraphicsUsage::Desktop => ASSUMED_DESKTOP_VRAM_BYTES.min(total / 4),
         };
         Some(used.saturating_sub(desktop_bytes) <= total / 100 * u64::from(self.memory_percent))

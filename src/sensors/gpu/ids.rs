@@ -32,16 +32,16 @@ fn names_by_slot(gpus: &[Gpu], pci_addresses: &[String]) -> Vec<(u8, String)> {
     let pci_addresses = if card_count == pci_addresses.len() { pci_addresses } else { &[] };
     let mut names = Vec::new();
     for (slot, gpu) in (0_u8..).zip(gpus.iter().take(GPUS_MAX)) {
-        let earlier = || gpus[..slot.into()].iter().filter(|other| other.vendor == gpu.vendor);
+        let earlier_same_vendor_gpus = || gpus[..slot.into()].iter().filter(|other| other.vendor == gpu.vendor);
         let address = gpu.driver_index.filter(|_| gpu.vendor == GpuVendor::Nvidia);
         let address = address.and_then(|index| pci_addresses.get(usize::from(index)));
         let is_same_card = |other: &&Gpu| (&other.card_uuid, other.driver_index) == (&gpu.card_uuid, gpu.driver_index);
-        let part = earlier().filter(is_same_card).count();
+        let partition_index = earlier_same_vendor_gpus().filter(is_same_card).count();
         let card_names: Vec<&String> = gpu.card_uuid.iter().chain(address).collect();
         if card_names.is_empty() {
-            names.push((slot, format!("{} {}", gpu.vendor.as_str(), earlier().count())));
+            names.push((slot, format!("{} {}", gpu.vendor.as_str(), earlier_same_vendor_gpus().count())));
         }
-        names.extend(card_names.into_iter().map(|card| (slot, format!("{card}/{part}"))));
+        names.extend(card_names.into_iter().map(|card| (slot, format!("{card}/{partition_index}"))));
     }
     names
 }
@@ -60,14 +60,14 @@ mod tests {
     }
 
     #[test]
-    fn hidden_and_suspended_cards_keep_a_common_name() {
+    fn gpu_id_is_stable_when_cards_are_hidden_or_suspended() {
         assert_eq!(names(&[card(0, Some("a")), card(1, Some("b"))]), ["0=a/0", "0=01:00/0", "1=b/0", "1=02:00/0"]);
         assert_eq!(names(&[card(0, Some("b"))]), ["0=b/0"]);
         assert_eq!(names(&[card(0, None), card(1, None)]), ["0=01:00/0", "1=02:00/0"]);
     }
 
     #[test]
-    fn instances_and_unnamed_gpus_get_distinct_names() {
+    fn mig_instances_and_gpus_without_uuid_get_distinct_ids() {
         let (instance, intel) =
             (Gpu { mig: true, ..card(0, Some("a")) }, Gpu { vendor: GpuVendor::Intel, ..Gpu::default() });
         assert_eq!(

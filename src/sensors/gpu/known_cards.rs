@@ -20,7 +20,7 @@ pub struct KnownCards {
 
 impl KnownCards {
     /// Completes a reading with what is known about the cards that could not be queried.
-    pub fn complete_from_previous_reading(&mut self, machine: &LocalMachine, reading: Gpus) -> Gpus {
+    pub fn fill_in_missing_cards(&mut self, machine: &LocalMachine, reading: Gpus) -> Gpus {
         let driver_bound_card_count = nvidia::devices_bound_to_driver(machine).len();
         if std::mem::replace(&mut self.driver_bound_card_count, driver_bound_card_count) != driver_bound_card_count {
             self.cards.clear();

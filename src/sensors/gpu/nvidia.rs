@@ -64,9 +64,9 @@ impl NvidiaDriver {
         let reading = library.map_or_else(nvml::open_library, |(library, _)| Ok(library)).and_then(|library| {
             let list = nvml::read_all(&library, machine, &cards, thresholds)?;
             // An open library would keep an administrator from resetting the card or changing its MIG mode.
-            let needs_administrator =
+            let needs_reset_or_reconfiguration =
                 |gpu: &Gpu| matches!(gpu.unusable, Some(GpuUnusableReason::Failed | GpuUnusableReason::NoMigInstances));
-            self.library = (!list.iter().any(needs_administrator)).then_some((library, cards.len()));
+            self.library = (!list.iter().any(needs_reset_or_reconfiguration)).then_some((library, cards.len()));
             Ok(list)
         });
         let mut list = match reading {

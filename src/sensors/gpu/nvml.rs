@@ -47,7 +47,7 @@ pub(super) fn read_all(
     let can_list_processes = !nvml.sys_driver_version().is_ok_and(|version| has_broken_process_lists(&version));
     let reader = NvmlReader { machine, thresholds, can_list_processes, smi_processes: OnceCell::new() };
     let count = u8::try_from(nvml.device_count()?).unwrap_or(u8::MAX);
-    let (mut list, mut hidden) = (Vec::new(), 0);
+    let (mut list, mut hidden_card_count) = (Vec::new(), 0);
     for index in 0..count {
         // Both lists are in bus order, but a container's NVML sees only some of the cards.
         let card = pci_cards.get(usize::from(index)).filter(|_| pci_cards.len() == usize::from(count));
@@ -59,13 +59,13 @@ pub(super) fn read_all(
             Ok(gpus) => gpus,
             // A card that a device cgroup hides has no number in CUDA or nvidia-smi either.
             Err(NvmlError::NoPermission) => {
-                hidden += 1;
+                hidden_card_count += 1;
                 continue;
             }
             Err(error) if is_card_failure(&error) => vec![nvidia::failed_gpu(card)],
             Err(error) => return Err(error),
         };
-        list.extend(gpus.into_iter().map(|gpu| Gpu { driver_index: Some(index - hidden), ..gpu }));
+        list.extend(gpus.into_iter().map(|gpu| Gpu { driver_index: Some(index - hidden_card_count), ..gpu }));
     }
     Ok(list)
 }
@@ -97,9 +97,9 @@ fn needs_repair(device: &Device<'_>) -> bool {
 
 /// The compute slices of a MIG instance and of the GPU instance whose memory it shares: 1 and 3 for `MIG 1c.3g.71gb`.
 fn parse_mig_slice_counts(model: &str) -> Option<(u64, u64)> {
-    let (own, rest) = model.split_once("MIG ")?.1.split_once("c.")?;
-    let (own, all) = (own.parse().ok()?, rest.split_once("g.")?.0.parse().ok()?);
-    (1..all).contains(&own).then_some((own, all))
+    let (compute_slices, rest) = model.split_once("MIG ")?.1.split_once("c.")?;
+    let (compute_slices, all) = (compute_slices.parse().ok()?, rest.split_once("g.")?.0.parse().ok()?);
+    (1..all).contains(&compute_slices).then_some((compute_slices, all))
 }
 
 struct NvmlReader<'a> {
@@ -145,8 +145,9 @@ impl NvmlReader<'_> {
         let used_bytes = match device.memory_info() {
             Ok(memory) => {
                 // Each instance reports all of the shared memory. Offering it to each would promise it twice.
-                let (own, all) = parse_mig_slice_counts(&gpu.model).unwrap_or((1, 1));
-                let [total, used, free] = [memory.total, memory.used, memory.free].map(|bytes| Some(bytes / all * own));
+                let (compute_slices, all) = parse_mig_slice_counts(&gpu.model).unwrap_or((1, 1));
+                let [total, used, free] =
+                    [memory.total, memory.used, memory.free].map(|bytes| Some(bytes / all * compute_slices));
                 nvidia::set_memory(&mut gpu, total, used, free);
                 used
             }
@@ -175,10 +176,10 @@ impl NvmlReader<'_> {
             _ if nvidia::is_wsl(self.machine) => GraphicsUsage::Desktop,
             Some(list) => processes::graphics(list),
             None if device.is_display_active().unwrap_or(false) => GraphicsUsage::Desktop,
-            None => GraphicsUsage::Unlisted,
+            None => GraphicsUsage::Unreported,
         };
         let mut graphics_processes = graphics_processes.unwrap_or_default();
-        let compute = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
+        let compute_job_pids = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
             // The display matters only for a process that both computes and draws.
             let has_display =
                 list.iter().any(|process| process.is_graphics) && device.is_display_active().unwrap_or(false);
@@ -186,7 +187,7 @@ impl NvmlReader<'_> {
             list.append(&mut graphics_processes);
             processes::job_pids(&list, has_display, is_exclusive, gpu.memory_total_bytes)
         });
-        let activity = GpuActivity { compute_pids: compute, graphics, used_bytes, is_exclusive };
+        let activity = GpuActivity { compute_pids: compute_job_pids, graphics, used_bytes, is_exclusive };
         let gpu = self.thresholds.set_gpu_users_and_availability(self.machine, gpu, &activity);
         Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
     }

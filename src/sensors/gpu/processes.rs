@@ -48,7 +48,7 @@ pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
     if graphics.peek().is_none() {
         return GraphicsUsage::Absent;
     }
-    total_bytes(graphics).map_or(GraphicsUsage::Desktop, GraphicsUsage::Holding)
+    total_bytes(graphics).map_or(GraphicsUsage::Desktop, GraphicsUsage::KnownBytes)
 }
 
 /// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn exemption_needs_display_or_graphics_process() {
+    fn browser_counts_as_gpu_job_only_on_headless_gpu() {
         let processes = [drawing_process(1, "chromium", true), drawing_process(2, "Xorg", false)];
         assert_eq!(job_pids(&processes[..1], false, false, None), [1]);
         assert!(job_pids(&processes[..1], true, false, None).is_empty());
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn process_with_unknown_name_is_a_job() {
+    fn unnamed_gpu_process_counts_as_job() {
         assert_eq!(job_pids(&[drawing_process(1, "", true)], true, false, None), [1]);
     }
 }

@@ -184,13 +184,13 @@ fn parse_row(
     let is_exclusive = mode.starts_with("Exclusive");
     let list = processes.map(|processes| processes.processes_on_card(uuid));
     let graphics = match list.as_deref().map(processes::graphics) {
-        Some(held @ GraphicsUsage::Holding(_)) => held,
-        _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unlisted,
+        Some(held @ GraphicsUsage::KnownBytes(_)) => held,
+        _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unreported,
         _ => GraphicsUsage::Desktop,
     };
-    let compute =
+    let compute_job_pids =
         list.map(|list| processes::job_pids(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
-    let activity = GpuActivity { compute_pids: compute, graphics, used_bytes: parse_mib(used), is_exclusive };
+    let activity = GpuActivity { compute_pids: compute_job_pids, graphics, used_bytes: parse_mib(used), is_exclusive };
     let gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
 }

@@ -54,13 +54,13 @@ fn detailed_claim() -> DetailedClaim {
 #[test]
 fn queue_request_encoding_is_stable() {
     let host = NodeId::from_u64(1);
-    let status = WaitStatus { submitted_unix_micros: 7, reason: Some(WaitReason::Gpus), is_stuck: true };
+    let status = WaitStatus { submitted_unix_micros: 7, reason: Some(WaitReason::Gpus), is_avoiding_hosts: true };
     let hold = HoldReservationRequest {
         host,
         request: 2,
         acceptable_gpus: 0,
         count: 0,
-        running_on: Claim::JOB_SLOT,
+        active_gpu_mask: Claim::JOB_SLOT,
         age_seconds: 9,
     };
     let held = HeldJob {
@@ -129,7 +129,7 @@ fn invalid_jobs_are_rejected() {
 }
 
 #[test]
-fn longest_jobs_fit_in_one_request() {
+fn largest_enqueue_request_round_trips() {
     let longest = JobRequest {
         id: JobId::from_random(1 << 39),
         label: "a".repeat(JOB_LABEL_BYTES_MAX),
@@ -145,7 +145,7 @@ fn longest_jobs_fit_in_one_request() {
 }
 
 #[test]
-fn detailed_datagram_encoding_is_stable() {
+fn detailed_claim_and_answer_encoding_is_stable() {
     let answer = DetailedAnswer { request: 7, answer: ClaimAnswer::NotNow(4), details: DETAILS };
     for (message, text) in [
         (
@@ -162,7 +162,7 @@ fn detailed_datagram_encoding_is_stable() {
 }
 
 #[test]
-fn malformed_detailed_datagrams_are_rejected() {
+fn malformed_detailed_claims_and_answers_are_rejected() {
     for (text, error) in [
         ("82 15 81 90 07 03 11 f5 6161 01 02 03 04 05 06 07 08 09 f5 f4", DecodeError::OutOfRange), // 17 GPUs
         ("82 15 81 90 07 03 02 f5 611b 01 02 03 04 05 06 07 08 09 f5 f4", DecodeError::OutOfRange), // an escape as the name

@@ -50,7 +50,7 @@ pub struct Job {
     /// The hosts still to ask in this round, last first.
     remaining_hosts: Vec<usize>,
     got_too_few_hosts: bool,
-    /// `running_on` is set once the hold has been accepted.
+    /// `active_gpu_mask` is set once the hold has been accepted.
     holds: Vec<(usize, HoldReservationRequest)>,
 }
 
@@ -148,7 +148,7 @@ impl Job {
 
     fn begin_round(&mut self, lab: &mut Lab) -> Duration {
         let (time, submitted_unix_micros) = (lab.queue_time(), self.submitted.as_micros() as u64);
-        let status = WaitStatus { submitted_unix_micros, reason: None, is_stuck: false };
+        let status = WaitStatus { submitted_unix_micros, reason: None, is_avoiding_hosts: false };
         let has_turn = lab.with_daemon(self.origin, |daemon| {
             self.stream.is_older
                 || daemon
@@ -187,13 +187,13 @@ impl Job {
             Some(ClaimOutcome::Unreserved) => panic!("a current daemon answered Open"),
             Some(ClaimOutcome::Granted(_)) => {
                 let Claim { request, fitting: acceptable_gpus, count, .. } = claim;
-                let (running_on, age_seconds) = (0, 0);
+                let (active_gpu_mask, age_seconds) = (0, 0);
                 let hold = HoldReservationRequest {
                     host: node(host),
                     request,
                     acceptable_gpus,
                     count,
-                    running_on,
+                    active_gpu_mask,
                     age_seconds,
                 };
                 self.holds.push((host, hold));
@@ -211,7 +211,7 @@ impl Job {
 
     fn end_failed_round(&mut self, lab: &mut Lab) -> Duration {
         self.got_too_few_hosts |= !std::mem::take(&mut self.holds).is_empty();
-        for (host, claim) in self.waiter.return_partial_grants() {
+        for (host, claim) in self.waiter.cancel_partial_grants() {
             self.send_claim(lab, host.as_u64() as usize, claim);
         }
         let mut skipped = std::mem::take(&mut self.remaining_hosts);
@@ -237,7 +237,7 @@ impl Job {
 
     fn take_over(&mut self, lab: &mut Lab) -> Duration {
         lab.note_change(Duration::ZERO);
-        while let Some(index) = self.holds.iter().position(|(_, hold)| hold.running_on == 0) {
+        while let Some(index) = self.holds.iter().position(|(_, hold)| hold.active_gpu_mask == 0) {
             let (host, hold) = self.holds[index];
             match lab.is_reachable(self.origin, host).then(|| self.hold(lab, host, hold)).flatten() {
                 Some(HoldReservationAnswer::Held { devices, .. }) => {
@@ -246,10 +246,10 @@ impl Job {
                     lab.hosts[host].occupied_gpus |= devices;
                     // Half of the jobs never show in a sample, so only the reservation protects them.
                     lab.hosts[host].visibly_busy_gpus |= devices * (self.number % 2);
-                    self.holds[index].1.running_on = devices;
+                    self.holds[index].1.active_gpu_mask = devices;
                 }
-                Some(HoldReservationAnswer::Settling) | None => {
-                    for (host, hold) in self.holds.iter().filter(|(_, hold)| hold.running_on != 0) {
+                Some(HoldReservationAnswer::NotReady) | None => {
+                    for (host, hold) in self.holds.iter().filter(|(_, hold)| hold.active_gpu_mask != 0) {
                         self.hold(lab, *host, *hold);
                     }
                     return RETRY_INTERVAL;
@@ -289,8 +289,8 @@ impl Job {
 
     fn vacate(&mut self, lab: &mut Lab, releases: bool) {
         for (host, hold) in std::mem::take(&mut self.holds) {
-            lab.hosts[host].occupied_gpus &= !hold.running_on;
-            lab.hosts[host].visibly_busy_gpus &= !hold.running_on;
+            lab.hosts[host].occupied_gpus &= !hold.active_gpu_mask;
+            lab.hosts[host].visibly_busy_gpus &= !hold.active_gpu_mask;
             let now = lab.now;
             if releases {
                 lab.with_daemon(host, |daemon| daemon.ledger.release_reservation(now, hold.request, self.stream.user));

@@ -13,7 +13,7 @@ use peermon::model::reservation::SubscriptionTopic;
 use peermon::model::{Message, NodeId, Timestamp};
 use peermon::scheduler::reservation::endpoint::ReservationEndpoint;
 use peermon::scheduler::reservation::ledger::RESTART_GRACE_PERIOD;
-use peermon::scheduler::reservation::local_queue::QueueTime;
+use peermon::scheduler::reservation::local_queue::ClockReadings;
 
 use super::job::Job;
 use super::scenario::{Arrivals, Length, MINUTE, Outcome, Scenario, StreamOutcome};
@@ -146,8 +146,8 @@ impl Lab {
         self.now.since(Timestamp::ZERO) + self.skipped
     }
 
-    pub fn queue_time(&self) -> QueueTime {
-        QueueTime { now: self.now, unix_micros: self.time().as_micros() as u64 }
+    pub fn queue_time(&self) -> ClockReadings {
+        ClockReadings { now: self.now, unix_micros: self.time().as_micros() as u64 }
     }
 
     pub fn all_gpus(&self) -> u32 {
@@ -294,7 +294,7 @@ impl Lab {
         self.skipped += duration;
         self.measure();
         for host in 0..self.scenario.gpu_hosts {
-            self.with_daemon(host, |daemon| daemon.ledger.skip_quiet_time(duration));
+            self.with_daemon(host, |daemon| daemon.ledger.fast_forward(duration));
         }
         self.note_change(Duration::ZERO);
     }

@@ -100,7 +100,7 @@ fn sixteen_hosts_are_shared_fairly() {
 }
 
 #[test]
-fn arrival_order_fails_the_fairness_checks() {
+fn fifo_policy_fails_the_fairness_checks() {
     for (hosts, gpus) in [(4, 4), (16, 1)] {
         let scenario = Scenario { policy: Policy::ArrivalOrder, ..shared_lab(hosts, gpus, 4) };
         let outcome = run(&format!("{hosts} x {gpus} in arrival order"), &scenario);
@@ -126,7 +126,7 @@ fn large_requests_starve_without_setting_aside() {
 }
 
 #[test]
-fn large_requests_start_among_two_day_jobs() {
+fn large_requests_are_not_starved_by_48_hour_jobs() {
     for size in [FOUR_GPUS, TWO_HOSTS] {
         let mut scenario = with_large_requests(Scenario { fault_interval: DAY, ..shared_lab(4, 4, 30) }, size);
         for stream in &mut scenario.streams[..LIGHT] {
@@ -138,7 +138,7 @@ fn large_requests_start_among_two_day_jobs() {
 }
 
 #[test]
-fn month_long_job_idles_its_host_half_the_time() {
+fn long_job_idles_gpus_at_most_half_the_time() {
     let four_gpus = |user| Stream { gpus: 4, ..Stream::new(user, Arrivals::Once(HOUR)) };
     let streams = vec![
         Stream { length: Length::Between(31 * DAY, 31 * DAY), ..Stream::new(1, Arrivals::Once(Duration::ZERO)) },

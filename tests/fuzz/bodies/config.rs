@@ -78,7 +78,7 @@ fn check_valid_ips(text: &str) -> bool {
         }
         Err(error) => {
             check_one_line(&error);
-            if let valid_ips::ValidIpsError::NoneValid { warnings: findings, .. } = error {
+            if let valid_ips::ValidIpsError::NoValidPrefix { warnings: findings, .. } = error {
                 findings.iter().for_each(|finding| check_finding(finding, text));
             }
             false

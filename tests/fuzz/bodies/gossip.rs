@@ -11,7 +11,7 @@ use peermon::model::{
     Timestamp, UnknownRecord, Urgency, Version,
 };
 use peermon::wire::datagram;
-use peermon::wire::limits::{DATAGRAM_DEFAULT, PLAINTEXT_MAX, SEAL_OVERHEAD};
+use peermon::wire::limits::{DATAGRAM_DEFAULT, ENCRYPTION_OVERHEAD, PLAINTEXT_MAX};
 
 use super::cbor::check_canonical;
 use super::lab;
@@ -217,7 +217,7 @@ impl FuzzedHost {
 
 /// Checks that peers can decode a message that the host sends.
 fn check_sent(message: &Message) {
-    let max_len = DATAGRAM_DEFAULT - SEAL_OVERHEAD;
+    let max_len = DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD;
     let plaintexts = datagram::encode(message, max_len);
     assert!(!plaintexts.is_empty(), "nothing is left of {message:?}");
     for plaintext in plaintexts {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{Destination, Member, Message, NetworkList, SessionId, Timestamp};
 use peermon::wire::datagram;
-use peermon::wire::limits::SEAL_OVERHEAD;
+use peermon::wire::limits::ENCRYPTION_OVERHEAD;
 
 use super::lab;
 use super::script::Script;
@@ -215,7 +215,7 @@ impl Exchange {
         let peer = usize::from(host - 1);
         let destination = Destination::Member(lab::endpoint(lab::LOCAL_HOST).id());
         let Some(sealed) = self.peers[peer].seal(self.now, &destination, message) else { return };
-        let plaintexts = datagram::encode(message, DATAGRAM_DEFAULT - SEAL_OVERHEAD);
+        let plaintexts = datagram::encode(message, DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD);
         assert_eq!(sealed.datagrams.len(), plaintexts.len());
         for (bytes, plaintext) in sealed.datagrams.into_iter().zip(plaintexts) {
             assert!(bytes.len() <= DATAGRAM_DEFAULT);

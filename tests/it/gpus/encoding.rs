@@ -152,7 +152,7 @@ fn state_duration_resets_on_state_change() {
 fn privacy_settings_hide_users() {
     let visible_users = |presence, names| {
         let mut facts = gpu_facts(vec![busy_gpu("T4", 15_360, "ada")]);
-        Gpus::apply_privacy(&mut facts, presence, names);
+        Gpus::redact_user_data(&mut facts, presence, names);
         let gpu = Gpus::from_host_including_unusable(&peer_view("node1", &facts)).unwrap().list.remove(0);
         (gpu.users, gpu.user_names.len())
     };

@@ -47,7 +47,7 @@ fn idle_desktop_leaves_gpu_free() {
 }
 
 #[test]
-fn job_on_desktop_gpu_is_busy() {
+fn compute_job_makes_desktop_gpu_busy() {
     for (utilization, job) in [
         (5, ("C", 150, "ffmpeg")),
         (0, ("C+G", 400, "/opt/venv/bin/python3")),
@@ -61,7 +61,7 @@ fn job_on_desktop_gpu_is_busy() {
 }
 
 #[test]
-fn rendering_job_on_headless_gpu_is_busy() {
+fn rendering_job_makes_headless_gpu_busy() {
     let gpus = Workstation::with_nvidia("gpu T4 16384 200 0 0 0\nprocess C+G 7 200 simulator\n").read_gpus();
     assert_eq!(states(&gpus), [Busy]);
 }

@@ -80,7 +80,7 @@ pub(super) fn host_with_set_aside_gpu() -> HostView {
 }
 
 #[test]
-fn set_aside_gpu_is_free_in_no_view() {
+fn set_aside_gpu_is_never_shown_as_free() {
     let daemon = FakeDaemon::with_hosts(vec![host_with_set_aside_gpu()]);
     for (line, expected) in [
         ("gpus", "node1 1 A100 0.2/40.0 GiB 0% - set aside 1 s 1000"),

@@ -62,7 +62,7 @@ fn idle_gpu_matches_request_for_its_nominal_memory() {
 }
 
 #[test]
-fn multi_gpu_request_skips_mig_unless_named() {
+fn multi_gpu_request_matches_mig_instances_only_explicitly() {
     let host =
         host_with_gpus([vec![idle_gpu("A100 MIG 3g.20gb", 19_968); 2], vec![idle_gpu("A100", 40_960); 2]].concat());
     let masks = ["1", "2", "2xa100", "3", "2xmig", "3g.20gb:2"].map(|request| matching_slots(&host, request));

@@ -41,7 +41,7 @@ fn invalid_job_options_are_explained() {
 }
 
 #[test]
-fn cpus_set_thread_counts_unless_the_user_has() {
+fn cpus_option_sets_default_thread_count_variables() {
     let cluster = Cluster::start(&[0]);
     let script = r#"echo "${OMP_NUM_THREADS--} ${MKL_NUM_THREADS--} ${RAYON_NUM_THREADS--} ${PEERMON_CPUS--}""#;
     let enclosing_job = [("PEERMON_CPUS", "7"), ("OMP_NUM_THREADS", "7"), ("MKL_NUM_THREADS", "5")];
@@ -83,7 +83,7 @@ fn time_limit_sends_term_and_then_kill() {
 }
 
 #[test]
-fn time_limit_ends_processes_that_outlive_run() {
+fn time_limit_kills_background_processes_after_command_exits() {
     let cluster = Cluster::start(&[0]);
     let outcome = cluster.run("run --time 2s", "setsid env -i sleep 300 >/dev/null 2>&1 & echo $!");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
@@ -91,7 +91,7 @@ fn time_limit_ends_processes_that_outlive_run() {
 }
 
 #[test]
-fn job_of_older_caller_gets_the_hosts_limit() {
+fn max_job_time_applies_to_jobs_from_older_clients() {
     let mut host = Host::new();
     host.write(".config/peermon/peermon.toml", "[host]\nmax_job_time = '1s'\n");
     host.start("node1");

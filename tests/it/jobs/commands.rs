@@ -53,7 +53,7 @@ fn records_are_listed_without_a_daemon() {
 }
 
 #[test]
-fn old_records_expire_but_logs_stay() {
+fn old_job_records_are_deleted_but_logs_are_kept() {
     let (sandbox, records) = home();
     let hidden = records.add("aaaaaaaa", "").start("node3").end("failed", Some(3), 8 * DAY);
     let expired = records.add("bbbbbbbb", "").start("node3").end("done", Some(0), 31 * DAY);
@@ -87,7 +87,7 @@ fn unusable_records_are_reported_and_kept() {
 }
 
 #[test]
-fn wait_returns_the_first_failure() {
+fn wait_exits_with_code_of_first_failed_job() {
     let (sandbox, records) = home();
     for (id, state, code) in [("aaaaaaaa", "done", 0), ("bbbbbbbb", "failed", 3), ("cccccccc", "failed", 4)] {
         records.add(id, state).start("node3").end(state, Some(code), 60);
@@ -111,7 +111,7 @@ fn wait_times_out_without_repeating_refused_logins() {
 }
 
 #[test]
-fn failed_login_fails_cancel_and_logs() {
+fn cancel_and_logs_commands_report_ssh_login_failure() {
     let (sandbox, records) = home();
     let record = records.add("aaaaaaaa", "").start("node3");
     check_failure(&run(&sandbox, "cancel aaaaaaaa"), 7, "cannot cancel aaaaaaaa on node3", "refused the login");
@@ -122,7 +122,7 @@ fn failed_login_fails_cancel_and_logs() {
 }
 
 #[test]
-fn completion_offers_only_usable_jobs() {
+fn job_completion_filters_by_state_and_omits_unsafe_names() {
     let (sandbox, records) = home();
     records.add("aaaaaaaa", "bert");
     records.add("bbbbbbbb", "$(id)").start("node3").end("done", Some(0), 60);

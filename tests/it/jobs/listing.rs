@@ -41,7 +41,7 @@ fn enqueue(host: &Host, count: u64) {
 }
 
 #[test]
-fn remote_queue_is_listed_whole_and_in_order() {
+fn remote_queue_is_listed_completely_and_in_order() {
     let cluster = Cluster::start(&[0, 0]);
     enqueue(&cluster.hosts[1], 3_000);
     cluster.hosts[0].wait_until("top --view jobs", |stdout| {
@@ -55,7 +55,7 @@ fn remote_queue_is_listed_whole_and_in_order() {
 }
 
 #[test]
-fn silent_host_is_named() {
+fn job_listing_reports_unresponsive_host() {
     let cluster = Cluster::start(&[0, 0]);
     enqueue(&cluster.hosts[0], 1);
     cluster.hosts[1].signal(Signal::SIGSTOP);
@@ -65,10 +65,11 @@ fn silent_host_is_named() {
 }
 
 #[test]
-fn older_clients_reservation_is_anonymous_but_own_in_gpus() {
+fn legacy_reservation_shows_owner_only_in_gpu_listing() {
     let cluster = Cluster::start(&[0, 2]);
     let (host, request) = (cluster.hosts[1].id(), 7);
-    let hold = HoldReservationRequest { host, request, acceptable_gpus: 1, count: 1, running_on: 1, age_seconds: 60 };
+    let hold =
+        HoldReservationRequest { host, request, acceptable_gpus: 1, count: 1, active_gpu_mask: 1, age_seconds: 60 };
     let own = format!(r#""user_names":["{}"]"#, processes::user_name(privileges::current_uid()));
     cluster.hosts[0].wait_until("gpus --json", |stdout| {
         exchange(&cluster.hosts[1], &Request::Hold(hold));
@@ -78,7 +79,7 @@ fn older_clients_reservation_is_anonymous_but_own_in_gpus() {
 }
 
 #[test]
-fn own_name_appears_on_gpu_used_without_reservation() {
+fn gpu_listing_shows_current_user_on_unreserved_busy_gpu() {
     let mut host = Host::new().with_gpus(1);
     host.write("proc/nvml", "gpu NVIDIA_A100 40960 9000 90 0 0\nprocess C 4242 9000 train\n");
     host.write("proc/4242/comm", "train\n");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use peermon::cluster::history::History;
 use peermon::facts::{
     DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts,
-    HostFlags, TMP_DIR_NAME, UserPresence, add_custom_error, add_custom_facts,
+    HostFlags, TMP_DIR_NAME, UserPresence, add_custom_facts, add_fact_program_error,
 };
 use peermon::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
 use peermon::model::{HostState, HostView, Timestamp};
@@ -129,7 +129,7 @@ pub fn lab_with_markup() -> FakeDaemon {
         .add_to_facts(&mut facts);
     Gpus { trouble: None, list: vec![gpu("<i>model", 8, Some("<i>user"))] }.add_to_facts(&mut facts);
     add_custom_facts(&["os=<i>fact".parse().unwrap()], &mut facts);
-    add_custom_error("<i>error", &mut facts);
+    add_fact_program_error("<i>error", &mut facts);
     let host = with_facts(HostView { not_offered: true, software: "<i>version".into(), ..rows::host("node1") }, facts);
     let mut history = History::new(time_ago(100), 24, true);
     history.record_host_samples(time_ago(50), [rows::host("node1")].into_iter());

@@ -168,7 +168,7 @@ fn markup_in_host_data_is_escaped() {
 }
 
 #[test]
-fn jobs_view_shows_totals_and_names_as_text() {
+fn jobs_view_shows_totals_and_escapes_html_in_names() {
     if is_browser_missing() {
         return;
     }
@@ -268,7 +268,7 @@ fn rooms_are_drawn_from_labels_or_seat_plan() {
 
 #[test]
 #[ignore = "for work on the page: serves example labs until Enter is pressed"]
-fn preview_example_labs() {
+fn serve_example_dashboards_for_manual_preview() {
     let _labs = [12, 300].map(|size| {
         let daemon = example::lab(size);
         let server = Server::start(&daemon, "");

@@ -51,12 +51,12 @@ fn run_dask_scenario(environment: &str, gpus: &str, scenario: &str) {
 }
 
 #[test]
-fn dask_survives_power_loss_and_console_user() {
+fn dask_survives_power_loss_and_console_login() {
     run_dask_scenario("dask", "0 0 0 0", "faults");
 }
 
 #[test]
-fn dask_is_private_and_scales() {
+fn dask_is_private_to_its_user_and_scales_workers() {
     run_dask_scenario("dask", "1 1", "lifecycle");
 }
 
@@ -71,7 +71,7 @@ fn dask_imports_the_callers_modules() {
 }
 
 #[test]
-fn workflow_dask_passes_20_runs_under_conda() {
+fn workflow_dask_succeeds_20_times_under_conda() {
     run_dask_scenario("conda-dask", "0 0", "repeated");
 }
 

@@ -6,7 +6,7 @@ fn run(script: &str) {
 }
 
 #[test]
-fn mem_free_counts_memory_that_was_just_promised() {
+fn mem_free_option_accounts_for_recently_started_jobs() {
     run(r#"
 start_sized_lab 4 4 4
 submit 12 peermon run --mem-free 10G
@@ -21,7 +21,7 @@ same "$(peaks)" '1 1 1'
 }
 
 #[test]
-fn mem_free_counts_promises_to_other_users() {
+fn mem_free_option_accounts_for_jobs_of_other_users() {
     run(r#"
 use_system_daemons
 start_sized_lab 4
@@ -33,7 +33,7 @@ same "$(peaks)" 1
 }
 
 #[test]
-fn simultaneous_mem_free_jobs_take_one_host_each() {
+fn mem_free_option_spreads_simultaneous_jobs_across_hosts() {
     run(r#"
 start_sized_lab 4 4 4
 submit 3 peermon run --mem-free 10G
@@ -44,7 +44,7 @@ finish_jobs
 }
 
 #[test]
-fn later_mem_free_job_waits_for_earlier_ones() {
+fn mem_free_option_queues_job_until_earlier_job_ends() {
     run(r#"
 start_sized_lab 4 4 4
 for _ in 1 2 3 4; do
@@ -61,7 +61,7 @@ finish_jobs
 }
 
 #[test]
-fn cpus_limit_the_jobs_on_equal_hosts() {
+fn cpus_option_limits_concurrent_jobs_per_host() {
     run(r#"
 start_sized_lab 4 4 4
 submit 24 peermon run --cpus 2
@@ -72,7 +72,7 @@ same "$(peaks)" '2 2 2'
 }
 
 #[test]
-fn plain_burst_fills_equal_hosts_evenly() {
+fn simultaneous_jobs_spread_evenly_over_identical_hosts() {
     run(r#"
 start_sized_lab 4 4 4
 submit 12 peermon run
@@ -83,7 +83,7 @@ finish_jobs
 }
 
 #[test]
-fn cpus_admit_one_job_per_core() {
+fn single_cpu_jobs_are_limited_to_one_per_core() {
     run(r#"
 start_sized_lab 2 4 8
 submit 24 peermon run --cpus 1
@@ -98,7 +98,7 @@ same "$(peaks)" '2 4 8'
 }
 
 #[test]
-fn plain_burst_spreads_in_proportion_to_cores() {
+fn simultaneous_jobs_spread_over_hosts_by_core_count() {
     run(r#"
 start_sized_lab 2 4 8
 submit 24 peermon run
@@ -112,7 +112,7 @@ finish_jobs
 }
 
 #[test]
-fn impossible_amounts_fail_at_once() {
+fn unsatisfiable_cpu_or_memory_request_fails_immediately() {
     run(r#"
 start_sized_lab 2 4
 exits 125 '--cpus 5' timeout 30 peermon run --cpus 5 -- true
@@ -122,7 +122,7 @@ same "$(peermon run --cpus 3 --memory 12G -- printenv HOST_NUMBER)" 4
 }
 
 #[test]
-fn amounts_survive_a_daemon_restart() {
+fn cpu_and_memory_reservations_survive_daemon_restart() {
     run(r#"
 start_sized_lab 4
 submit 1 peermon run --cpus 3
@@ -142,7 +142,7 @@ finish_jobs
 }
 
 #[test]
-fn amounts_last_while_background_processes_run() {
+fn cpus_stay_reserved_while_background_processes_run() {
     run(r#"
 start_sized_lab 2
 child=$(peermon run --cpus 2 -- sh -c 'nohup sleep 300 >log 2>&1 & echo $!')
@@ -154,7 +154,7 @@ peermon run --cpus 2 --wait 20 -- true
 }
 
 #[test]
-fn workers_reserve_their_amounts() {
+fn workers_reserve_requested_cpus() {
     run(r#"
 start_sized_lab 2 2
 peermon workers -n 2 --cpus 2 -- ./job &
@@ -166,7 +166,7 @@ peermon run -n 2 --cpus 2 --wait 20 -- true
 }
 
 #[test]
-fn plain_job_starts_without_the_targets_daemon() {
+fn job_without_reservation_starts_despite_hung_target_daemon() {
     run(r#"
 start_sized_lab 2
 kill -STOP "$(<"$LAB_DIR/3/pid")"

@@ -48,7 +48,7 @@ same "$(<order)" "$(seq 12)"
 }
 
 #[test]
-fn waiting_job_runs_edited_code_with_saved_context() {
+fn queued_job_runs_edited_script_with_saved_environment() {
     run(r#"
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)
@@ -74,7 +74,7 @@ available
 }
 
 #[test]
-fn logs_of_a_reused_name_show_the_running_job() {
+fn logs_command_prefers_running_job_if_name_is_reused() {
     run(r#"
 start_ada_network 0
 ends_with 0 "$(submit --name bert -- echo earlier)"
@@ -166,7 +166,7 @@ eventually all_ended pid.*
 }
 
 #[test]
-fn host_without_the_directory_is_skipped() {
+fn host_without_working_directory_is_skipped() {
     run(r#"
 PRIVATE_HOMES=4 start_ada_network 1 1
 as_ada mkdir $ADA/kept $ADA/removed
@@ -184,7 +184,7 @@ grep -q 'cannot change to directory' $LAB_DIR/stderr.log
 }
 
 #[test]
-fn mistakes_fail_at_submission() {
+fn invalid_jobs_are_rejected_at_submission() {
     run(r#"
 start_ada_network 1
 exits 125 'no host can satisfy' submit --gpu 2 -- true
@@ -209,7 +209,7 @@ grep -q 'timed out' $LAB_DIR/stderr.log
 }
 
 #[test]
-fn password_login_waits_in_the_foreground() {
+fn job_needing_ssh_password_stays_in_foreground_until_started() {
     run(r#"
 start_ada_network 1
 log_in_for_each_job
@@ -264,7 +264,7 @@ for id in $(cat single ranks); do ends_with 0 $id; done
 }
 
 #[test]
-fn refused_login_stalls_jobs_until_user_returns() {
+fn refused_login_stalls_queue_until_next_jobs_command() {
     run(r#"
 start_ada_network 1
 eval "$(as_ada ssh-agent)"
@@ -288,7 +288,7 @@ ran_once $ids
 }
 
 #[test]
-fn avoided_host_is_reported_and_tried_again() {
+fn host_that_refused_login_is_reported_and_retried() {
     run(r#"
 start_ada_network 1 1
 blocker=$(submit --gpu 1 --exclude node4 -- ./job)
@@ -308,7 +308,7 @@ same "$(<runs.$id)" node4
 }
 
 #[test]
-fn kill_user_processes_requires_lingering() {
+fn detach_requires_lingering_if_logind_kills_user_processes() {
     run(r#"
 mount -t tmpfs tmpfs /var/lib
 mkdir -p /var/lib/systemd/linger
@@ -421,7 +421,7 @@ job_field 2 $id reason | grep -q 'the log is incomplete: No space left'
 }
 
 #[test]
-fn job_commands_delete_abandoned_environments() {
+fn jobs_command_deletes_orphaned_environment_files() {
     run(r#"
 start_ada_network 0
 id=$(submit -- true)
@@ -437,7 +437,7 @@ same "$(echo ????????)" bbbbbbbb
 }
 
 #[test]
-fn submission_above_the_limit_is_refused() {
+fn submission_is_refused_when_queue_is_full() {
     run(r#"
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)
@@ -452,7 +452,7 @@ submit --gpu 1 -- ./job
 }
 
 #[test]
-fn unreadable_jobs_are_left_alone() {
+fn unreadable_job_records_are_skipped_and_not_modified() {
     run(r#"
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)

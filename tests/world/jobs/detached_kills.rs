@@ -61,7 +61,7 @@ kill_each() {
 "#;
 
 #[test]
-fn job_survives_kills_while_it_waits() {
+fn queued_job_survives_killed_helper_processes() {
     run(r#"
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)
@@ -89,12 +89,12 @@ available
 }
 
 #[test]
-fn job_survives_kills_during_its_login() {
+fn job_survives_helpers_killed_during_ssh_login() {
     run(&format!("{KILL_SCRIPT}{}", "kill_each login done 'hold runner' 'hold launch' 'bin/relay'"));
 }
 
 #[test]
-fn job_survives_kills_before_start_is_recorded() {
+fn job_survives_helpers_killed_before_start_is_recorded() {
     run(&format!(
         "{KILL_SCRIPT}{}",
         "kill_each Ready done 'hold runner' 'hold launch' 'bin/relay' 'hold watch'
@@ -103,7 +103,7 @@ fn job_survives_kills_before_start_is_recorded() {
 }
 
 #[test]
-fn recorded_job_never_starts_twice() {
+fn job_never_restarts_after_its_start_is_recorded() {
     run(&format!(
         "{KILL_SCRIPT}{}",
         "kill_each Start done 'hold runner|hold watch'

@@ -22,7 +22,7 @@ exits 137 'killed by signal 9 (SIGKILL) on node3' peermon run -- sh -c 'kill -KI
 }
 
 #[test]
-fn job_failure_kills_only_children_with_its_output_open() {
+fn job_failure_kills_only_children_holding_its_output_pipes() {
     run(r#"
 start_lab 1
 exits 3 'ending sleep' timeout 60 peermon run --gpu 1 -- \
@@ -107,7 +107,7 @@ done
 }
 
 #[test]
-fn run_command_warns_of_dead_host_and_exits_on_reboot() {
+fn target_death_warns_and_target_reboot_ends_run() {
     run_on_network(
         r#"
 start_network 0

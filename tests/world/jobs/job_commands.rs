@@ -8,7 +8,7 @@ fn run(script: &str) {
 }
 
 #[test]
-fn results_are_found_from_another_login_host() {
+fn job_commands_work_from_another_login_host() {
     run(r#"
 start_group 1
 id=$(ada 1 run --detach --gpu 1 --time 8h --name bert -- python3 -c 'import os, time
@@ -123,7 +123,7 @@ eventually free_gpus 2
 }
 
 #[test]
-fn outages_and_slow_logins_do_not_end_a_wait() {
+fn wait_command_survives_outages_and_slow_logins() {
     run(r#"
 start_group 1
 separate_homes 3

@@ -1,7 +1,7 @@
 //! What two accounts see of each other's jobs.
 
 #[test]
-fn other_names_appear_only_with_share_users() {
+fn other_users_names_are_hidden_unless_sharing_is_enabled() {
     let script = r#"
 use_system_daemons
 # A system daemon does not start its own GPU sensor.

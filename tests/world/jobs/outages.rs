@@ -154,7 +154,7 @@ SSH_AUTH_SOCK=/tmp/gone exits 255 'agent is gone' peermon run --exclude node3 --
 }
 
 #[test]
-fn job_moves_on_if_its_host_dies_during_the_login() {
+fn job_fails_over_if_host_dies_during_login() {
     run_on_network(
         r#"
 start_network 0 0

@@ -51,7 +51,7 @@ fn run(script: &str) {
 }
 
 #[test]
-fn newcomers_start_during_another_users_sweep() {
+fn new_users_are_not_starved_by_another_users_backlog() {
     run(r#"
 use_accounts
 start_gpu_lab 2 2
@@ -96,7 +96,7 @@ eventually all_gpus host_waiting 24
 }
 
 #[test]
-fn sleeping_requests_keep_order_across_daemon_restart() {
+fn queued_requests_keep_order_across_daemon_restart() {
     run(r#"
 start_gpu_lab 1
 queue job0 peermon run --gpu 1
@@ -152,7 +152,7 @@ eventually started job 3
 }
 
 #[test]
-fn smaller_jobs_do_not_overtake_at_the_limit() {
+fn small_jobs_do_not_overtake_job_blocked_by_gpu_quota() {
     run(r#"
 start_gpu_lab 4
 set_limits 3 'max_gpus_per_user = 2'
@@ -175,7 +175,7 @@ same "$(xargs <starts)" 'small small pair later'
 }
 
 #[test]
-fn idle_host_without_sshd_does_not_starve_ranks() {
+fn idle_host_without_sshd_does_not_starve_multi_host_job() {
     run(r#"
 start_gpu_lab 2 2 2
 stop_sshd 5
@@ -191,7 +191,7 @@ eventually started ranks 2
 }
 
 #[test]
-fn request_looks_beyond_sixteen_refusing_hosts() {
+fn job_reaches_17th_host_when_best_16_are_full() {
     run(r#"
 start_sized_lab $(yes 64 | head -n 17)
 set_etc_hosts "$(seq 3 19 | sed "s/.*/$NET.& node&/")"
@@ -208,7 +208,7 @@ finish_jobs
 }
 
 #[test]
-fn login_to_another_account_charges_both_names() {
+fn gpu_quota_applies_to_both_submitter_and_login_account() {
     run(r#"
 use_accounts
 mkdir -p "$LAB_DIR/etc"
@@ -224,7 +224,7 @@ as cy peermon run --gpu 1 --no-wait -- true
 }
 
 #[test]
-fn long_job_avoids_hosts_with_lower_limits() {
+fn long_job_avoids_hosts_with_shorter_max_job_time() {
     run(r#"
 start_gpu_lab 0 0
 set_load 4 3

@@ -23,7 +23,7 @@ fn run(script: &str) {
 }
 
 #[test]
-fn later_jobs_reuse_a_connection_that_then_ends() {
+fn ssh_connection_is_reused_and_closed_when_idle() {
     run(r#"
 start_lab 1
 first=$(connection)
@@ -54,7 +54,7 @@ eventually nothing_remains
 }
 
 #[test]
-fn setting_turns_reuse_off() {
+fn connection_reuse_can_be_disabled_in_settings() {
     run(r#"
 start_lab 1
 printf '[ssh]\nreuse = false\n' >~/.config/peermon/peermon.toml
@@ -64,7 +64,7 @@ printf '[ssh]\nreuse = false\n' >~/.config/peermon/peermon.toml
 }
 
 #[test]
-fn users_own_sharing_settings_win() {
+fn user_control_master_settings_take_precedence() {
     run(r#"
 start_lab 1
 for setting in ControlMaster=no ControlPath=none; do
@@ -133,7 +133,7 @@ logins 2
 }
 
 #[test]
-fn burst_stays_within_sshd_limits() {
+fn simultaneous_jobs_stay_within_sshd_connection_limits() {
     run(r#"
 start_lab 0
 start_sshd 3 -o MaxSessions=1
@@ -246,7 +246,7 @@ logins 2
 }
 
 #[test]
-fn unattended_login_checks_bypass_reuse() {
+fn unattended_login_check_opens_new_connection() {
     run(r#"
 start_lab 1
 first=$(connection)
@@ -265,7 +265,7 @@ logins 3
 }
 
 #[test]
-fn insecure_directory_is_not_used() {
+fn insecure_control_socket_directory_is_not_used() {
     run(r#"
 start_lab 1
 mkdir -m 777 $POOL

@@ -37,7 +37,7 @@ for pid in $(<pids); do ended "$pid"; done
 }
 
 #[test]
-fn time_in_the_queue_does_not_count() {
+fn time_limit_excludes_time_spent_queued() {
     run(r#"
 start_lab 1
 peermon run --gpu 1 -- sh -c 'touch first; sleep 5' &
@@ -55,7 +55,7 @@ exits 124 'reached its time limit' peermon run --time 3s -- sh -c 'kill -9 "$(pg
 }
 
 #[test]
-fn job_without_time_gets_the_hosts_limit() {
+fn time_limit_defaults_to_max_job_time() {
     run(r#"
 limit_job_time 3s
 start_lab 1
@@ -69,7 +69,7 @@ eventually ended "$child"
 }
 
 #[test]
-fn gpu_login_ends_at_the_hosts_limit() {
+fn gpu_session_ends_at_max_job_time() {
     run(r#"
 limit_job_time 3s
 start_lab 1
@@ -83,7 +83,7 @@ available
 }
 
 #[test]
-fn lapsed_gpu_login_keeps_the_hosts_limit() {
+fn max_job_time_applies_after_idle_gpu_reservation_expires() {
     run(r#"
 limit_job_time 12s
 printf '[ssh]\ngpu_idle_timeout = "1s"\n' >>~/.config/peermon/peermon.toml
@@ -97,7 +97,7 @@ grep -q 'time limit of 12 s has been reached' session
 }
 
 #[test]
-fn worker_is_replaced_at_the_hosts_limit() {
+fn worker_is_replaced_after_max_job_time() {
     run(r#"
 limit_job_time 2s
 start_lab 0
@@ -112,7 +112,7 @@ wait $!
 }
 
 #[test]
-fn term_to_holder_ends_a_gpu_login() {
+fn sigterm_to_holder_process_ends_gpu_session() {
     run(r#"
 start_lab 1
 smarterSSH --gpu 1 -tt < <(echo "$ESCAPE"; sleep 300) &>session &

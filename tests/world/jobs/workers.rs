@@ -98,7 +98,7 @@ count lost 0
 }
 
 #[test]
-fn worker_survives_load_and_daemon_restarts() {
+fn worker_survives_high_load_and_daemon_restarts() {
     run(r#"
 mkdir -p ~/.config/peermon
 printf '[host]\nshare_presence = false\n' >~/.config/peermon/peermon.toml

@@ -92,7 +92,7 @@ fn packet_loss_never_excludes_live_hosts() {
 const OBSERVATION_TIME: Duration = Duration::from_secs(25);
 
 #[test]
-fn host_bridging_partition_lists_all_peers() {
+fn host_connected_to_both_partitions_lists_all_peers() {
     in_lab_with_nft(|| {
         let lab = Lab::converged(10, 3);
         for left in &lab.hosts()[1..5] {

@@ -196,7 +196,7 @@ fn read_legacy_dump(host: &Host, port: u16) -> Option<Vec<(Ipv4Addr, [u32; 6])>>
 }
 
 #[test]
-fn option_legacy_clients_serves_peermon_1_1_dump() {
+fn option_legacy_clients_serves_host_table_in_v1_1_format() {
     in_lab(|| {
         let serves_dump =
             |lab: &Lab| lab[0].status().is_ok() && read_legacy_dump(&lab[0], 1990).is_some_and(|rows| !rows.is_empty());

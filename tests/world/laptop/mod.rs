@@ -105,7 +105,7 @@ same "$(ssh lab-new hostname) $(ssh lab hostname) $(ssh -S master lab hostname)"
 }
 
 #[test]
-fn alias_keeps_connected_host_after_daemons_stop() {
+fn ssh_alias_uses_previous_host_after_daemons_stop() {
     run(r#"
 set_up_alias
 ssh -fNM -S master lab

@@ -77,7 +77,7 @@ fn private_network_is_used_only_if_no_other_daemon_runs() {
 }
 
 #[test]
-fn error_for_other_users_names_private_network_owner() {
+fn access_denied_error_shows_owner_of_private_network() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     lab.stdout_as("ada", "peermon net up node1");
     for arguments in ["query -p 22728", "query --socket 127.0.0.1:22728", "doctor --socket 127.0.0.1:22728"] {

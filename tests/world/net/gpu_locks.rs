@@ -47,7 +47,7 @@ for user in ada bob carol; do eventually sees $user 'free free'; done
 
 #[test]
 fn three_networks_never_share_a_gpu() {
-    // The jobs leave their GPUs idle, so only the marks keep them apart.
+    // The jobs leave their GPUs idle, so only the locks keep them apart.
     let script = r#"
 job='mkdir lock.$ROCR_VISIBLE_DEVICES || touch collision; sleep 0.3; rmdir lock.$ROCR_VISIBLE_DEVICES; touch done.$PEERMON_JOB_ID'
 pids=()
@@ -64,7 +64,7 @@ same "$(ls | cut -d. -f1 | uniq -c | xargs)" '12 done'
 }
 
 #[test]
-fn other_networks_respect_a_running_job() {
+fn gpu_of_running_job_is_unavailable_to_other_networks() {
     let script = r#"
 start_job() {
     rm -f started stop
@@ -78,7 +78,7 @@ eventually sees bob 'reserved free'
 same "$(as bob peermon run -- printenv ROCR_VISIBLE_DEVICES)" 1
 same "$(as bob peermon run --gpu 1 -- printenv ROCR_VISIBLE_DEVICES)" 1
 
-# Either of the job's holder and its daemon keeps the GPU marked.
+# Either of the job's holder and its daemon keeps the GPU locked.
 kill -KILL "$(pgrep -u ada -x peermon-hold)"
 exits 125 'timed out' as carol peermon run --gpu 2 --wait 1 -- true
 touch stop
@@ -118,14 +118,14 @@ same "$(xargs <order)" 'ada carol ada ada ada'
 }
 
 #[test]
-fn job_that_loses_the_race_queues_again() {
-    // A name that is bound but not yet listening looks free to the daemon, as the mark of a holder that is just starting does.
+fn job_is_requeued_after_losing_race_for_gpu() {
+    // A name that is bound but not yet listening looks free to the daemon, as the lock of a holder that is just starting does.
     let script = r#"
-as ada peermon run --gpu 2 -- grep -o 'peermon/gpu/.*/job' /proc/net/unix | sort -u >/tmp/marks
-same "$(wc -l </tmp/marks)" 2
+as ada peermon run --gpu 2 -- grep -o 'peermon/gpu/.*/job' /proc/net/unix | sort -u >/tmp/locks
+same "$(wc -l </tmp/locks)" 2
 python3 -c 'import socket, time
-mark = socket.socket(socket.AF_UNIX)
-mark.bind("\0" + open("/tmp/marks").readline().strip())
+lock = socket.socket(socket.AF_UNIX)
+lock.bind("\0" + open("/tmp/locks").readline().strip())
 open("bound", "w")
 time.sleep(120)' &
 rival=$!

@@ -39,7 +39,7 @@ fn run(script: &str) {
 }
 
 #[test]
-fn colleague_runs_jobs_in_the_owners_queue() {
+fn invited_user_shares_job_queue_with_network_owner() {
     run(r#"
 exits 0 'peermon net join ada' as ada peermon net up node1 node2 --share bob
 exits 0 "ada's daemon chooses the hosts" as bob peermon net join ada
@@ -68,7 +68,7 @@ wait $waiter
 }
 
 #[test]
-fn colleague_detaches_a_gpu_job() {
+fn invited_user_can_run_detached_gpu_jobs() {
     run(r#"
 as ada peermon net up node1 node2 --share bob
 as bob peermon net join ada node2
@@ -84,7 +84,7 @@ same "$(as bob peermon logs "$second")" 'bob 0'
 }
 
 #[test]
-fn colleague_skips_the_owners_executable_on_a_target() {
+fn invited_user_never_runs_executable_of_network_owner() {
     run(r#"
 as ada peermon net up node1 node2 --share bob
 as bob peermon net join ada node2
@@ -127,7 +127,7 @@ exits 3 'no daemon' as bob peermon query
 }
 
 #[test]
-fn changed_list_takes_effect_and_is_saved() {
+fn share_list_changes_are_applied_and_saved() {
     run(r#"
 pid() { as ada peermon status --json | grep -o '"pid": *[0-9]*'; }
 exits 0 'there is no user bobb on node[1-2]' as ada peermon net up node1 node2 --share bob,bobb

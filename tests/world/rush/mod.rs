@@ -20,7 +20,7 @@ fn single_daemon_assigns_users_to_hosts_almost_optimally() {
 }
 
 #[test]
-fn forged_placements_by_user_add_at_most_10_percent_cost() {
+fn dishonest_user_raises_placement_cost_by_at_most_10_percent() {
     let mut ratio_sum = 0.0;
     for seed in SEEDS {
         let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::WithDishonestUser, seed));
@@ -80,7 +80,7 @@ fn placement_with_gossip_is_within_20_percent_of_optimal() {
 }
 
 #[test]
-fn forged_placements_by_peer_add_at_most_10_percent_cost() {
+fn dishonest_peer_raises_placement_cost_by_at_most_10_percent() {
     let mean = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
     let (honest, with_dishonest_peer) = (mean(Strategy::GossipingDaemons), mean(Strategy::WithDishonestPeer));
     assert!(with_dishonest_peer <= honest * 1.1, "{}", with_dishonest_peer / honest);

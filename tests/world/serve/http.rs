@@ -159,7 +159,7 @@ fn unix_listener_replaces_only_stale_socket() {
 }
 
 #[test]
-fn option_no_people_hides_names_of_jobs() {
+fn option_no_people_hides_job_names_and_owners() {
     let daemon = example::lab_with_jobs();
     let (default_server, private_server) = (Server::start(&daemon, ""), Server::start(&daemon, "--no-people"));
     for path in ["/api/v1/jobs", "/data/jobs"] {

@@ -21,7 +21,7 @@ pub(crate) fn wait_for_members(
     members: &[NamedHost],
     timeout: Duration,
 ) -> Result<AgentReply, AgentError> {
-    let poll = || {
+    let fetch_missing_members = || {
         let client = Client::connect(&DaemonSelector::OfPort(port), &Environment::of_process());
         let table = client.and_then(|mut client| client.hosts());
         // logind may have killed the daemon when the session that started it closed.
@@ -30,22 +30,22 @@ pub(crate) fn wait_for_members(
             None => Err(AgentError::new("linger", "the daemon was killed when its login session ended")),
         }
     };
-    let missing = poll_until_no_member_missing(poll, timeout)?;
-    let mut query = host_dirs.command(host_dirs.data_dir.executable());
-    query.args(["query", "--all", "--output", "table", "-p", &port.to_string()]);
-    let table = query.output().map(|output| output.stdout).unwrap_or_default();
+    let missing = poll_until_no_member_missing(fetch_missing_members, timeout)?;
+    let mut query_command = host_dirs.command(host_dirs.data_dir.executable());
+    query_command.args(["query", "--all", "--output", "table", "-p", &port.to_string()]);
+    let table = query_command.output().map(|output| output.stdout).unwrap_or_default();
     Ok(AgentReply::Met { missing, table: String::from_utf8_lossy(&table).into_owned() })
 }
 
 /// Polls until no member is missing or the timeout expires. If a poll fails, the previous result stands.
 fn poll_until_no_member_missing<E: Display>(
-    mut poll: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
+    mut fetch_missing_members: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
     timeout: Duration,
 ) -> Result<Vec<NamedHost>, AgentError> {
     let start = Instant::now();
     let mut last_missing_members = None;
     loop {
-        let result = poll()?;
+        let result = fetch_missing_members()?;
         let is_timed_out = start.elapsed() >= timeout;
         match (result, last_missing_members) {
             (Ok(missing), _) | (Err(_), Some(missing)) if is_timed_out || missing.is_empty() => return Ok(missing),

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::AgentError;
-use super::record::{DaemonRecord, share_of_process};
+use super::record::{DaemonRecord, shared_accounts_of_process};
 use crate::admin::deploy::ports::Ports;
 use crate::admin::deploy::protocol::{DeployedDaemon, StatusSummary};
 use crate::admin::deploy::store::DataDir;
@@ -122,7 +122,7 @@ impl HostDirs {
     /// Like [`Self::query_status`], for `peermon net` to display.
     pub fn summarise_status(&self, client_port: Port) -> Result<StatusSummary, ClientError> {
         let status = self.query_status(client_port)?;
-        let share = share_of_process(status.pid);
+        let share = shared_accounts_of_process(status.pid);
         Ok(StatusSummary::new(status, share))
     }
 

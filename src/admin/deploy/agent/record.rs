@@ -19,12 +19,16 @@ pub(super) fn build_id_of_process(pid: u32) -> Option<String> {
 }
 
 /// The option that lists the accounts that a daemon also serves.
-pub(super) const SHARE_OPTION: &str = "--share=";
+pub(super) const SHARE_FLAG_PREFIX: &str = "--share=";
 
 /// The accounts that daemon `pid` also serves. Unlike the record, its command line cannot be lost or outdated.
-pub(super) fn share_of_process(pid: u32) -> Vec<String> {
+pub(super) fn shared_accounts_of_process(pid: u32) -> Vec<String> {
     let command_line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    command_line.split('\0').filter_map(|argument| argument.strip_prefix(SHARE_OPTION)).map(str::to_owned).collect()
+    command_line
+        .split('\0')
+        .filter_map(|argument| argument.strip_prefix(SHARE_FLAG_PREFIX))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// A deployed daemon, stored as one line in the file `net` next to its socket.

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 
 use super::AgentError;
 use super::host_dirs::{HostDirs, write_if_changed};
-use super::record::{DaemonRecord, SHARE_OPTION, build_id_of_process, share_of_process};
+use super::record::{DaemonRecord, SHARE_FLAG_PREFIX, build_id_of_process, shared_accounts_of_process};
 use crate::admin::deploy::VERSION;
 use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
 use crate::os::logind::{self, LogoutPolicy};
@@ -31,7 +31,7 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
         daemon.version == desired.version
             && daemon.ports == desired.ports
             && build_id_of_process(process.pid) == desired.build
-            && share_of_process(process.pid) == share
+            && shared_accounts_of_process(process.pid) == share
     };
     match host_dirs.running_daemon(Some(port)) {
         Some(record) if matches_desired(&record) => {
@@ -62,7 +62,7 @@ fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon, share: &[String
     let (port, client_port) = (desired.ports.gossip.to_string(), desired.ports.client.to_string());
     let output = command_surviving_logout(host_dirs)?
         .args(["daemon", "-u", "--detach", "-p", &port, "-l", &client_port])
-        .args(share.iter().map(|entry| format!("{SHARE_OPTION}{entry}")))
+        .args(share.iter().map(|entry| format!("{SHARE_FLAG_PREFIX}{entry}")))
         .output()
         .map_err(|error| AgentError::new("daemon", error))?;
     if !output.status.success() {
@@ -93,7 +93,7 @@ fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon, share: &[String
 fn command_surviving_logout(host_dirs: &HostDirs) -> Result<Command, AgentError> {
     match LogoutPolicy::detect() {
         LogoutPolicy::Survives => Ok(host_dirs.command(host_dirs.data_dir.executable())),
-        LogoutPolicy::SurvivesUnderManager => {
+        LogoutPolicy::SurvivesInUserScope => {
             let mut command = host_dirs.command("systemd-run");
             logind::run_in_user_scope(&mut command, &host_dirs.data_dir.executable());
             Ok(command)

@@ -7,7 +7,7 @@ use super::JoinTicket;
 use super::connection::{Connection, EXCHANGE_TIMEOUT};
 use crate::cli::exit::{Exit, Failure};
 use crate::client::Port;
-use crate::cluster::session::pairing::{JoinCode, Paired, Pairing, PairingError, PairingRole};
+use crate::cluster::session::pairing::{JoinCode, Pairing, PairingError, PairingRole, PairingSecret};
 use crate::config::seeds::HostAddress;
 use crate::os::{entropy, shell};
 
@@ -15,7 +15,7 @@ use crate::os::{entropy, shell};
 pub(crate) fn fetch_join_ticket(
     inviter: &HostAddress,
     code: &JoinCode,
-) -> Result<(Connection, Paired, JoinTicket, SocketAddr), Failure> {
+) -> Result<(Connection, PairingSecret, JoinTicket, SocketAddr), Failure> {
     let (stream, peer_address) = connect(inviter)?;
     let mut connection = Connection::new(stream);
     let no_invitation_failure = |error: io::Error| {
@@ -26,8 +26,8 @@ pub(crate) fn fetch_join_ticket(
     connection.send(&greeting).map_err(no_invitation_failure)?;
     let session = pairing.finish(&connection.receive().map_err(no_invitation_failure)?).map_err(|error| {
         let hint = match error {
-            PairingError::Greeting => "check the port, and compare peermon --version on both hosts",
-            PairingError::Element => REJECTED_CODE_HINT,
+            PairingError::ProtocolMismatch => "check the port, and compare peermon --version on both hosts",
+            PairingError::InvalidGroupElement => REJECTED_CODE_HINT,
         };
         Failure::new(Exit::Refused, format_args!("{inviter}: {error}"), hint)
     })?;

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::cluster::session::pairing::Paired;
+use crate::cluster::session::pairing::PairingSecret;
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -39,14 +39,14 @@ impl Connection {
     }
 
     /// Sends an encrypted message.
-    pub fn send_encrypted(&mut self, session: &Paired, plaintext: &[u8]) -> io::Result<()> {
+    pub fn send_encrypted(&mut self, session: &PairingSecret, plaintext: &[u8]) -> io::Result<()> {
         let ciphertext = session.encrypt_message(plaintext);
         let len = u16::try_from(ciphertext.len()).map_err(io::Error::other)?;
         self.send(&[&len.to_be_bytes()[..], &ciphertext].concat())
     }
 
     /// Receives and decrypts a message.
-    pub fn receive_encrypted(&mut self, session: &Paired) -> io::Result<Vec<u8>> {
+    pub fn receive_encrypted(&mut self, session: &PairingSecret) -> io::Result<Vec<u8>> {
         let len = usize::from(u16::from_be_bytes(self.receive()?));
         if len > CIPHERTEXT_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());

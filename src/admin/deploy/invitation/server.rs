@@ -42,7 +42,7 @@ pub(crate) struct Invitation<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct JoinAttemptCounts {
     /// Clients that received the key.
-    pub admitted_clients: u32,
+    pub admitted_count: u32,
     /// Clients that used a wrong code.
     pub wrong_code_count: u32,
     /// Admitted clients that are still connected.
@@ -90,7 +90,7 @@ impl Invitation<'_> {
     }
 
     fn is_finished(&self, attempts: JoinAttemptCounts) -> bool {
-        let is_invitation_closed = attempts.admitted_clients == self.max_uses
+        let is_invitation_closed = attempts.admitted_count == self.max_uses
             || attempts.wrong_code_count == WRONG_JOIN_CODES_MAX
             || clock::now() >= self.expires_at;
         is_invitation_closed && attempts.attempts_in_progress == 0
@@ -104,18 +104,18 @@ impl Invitation<'_> {
         let session = match pairing.finish(&client_greeting) {
             Ok(session) => session,
             // Reply anyway, so that the client can detect the version mismatch.
-            Err(PairingError::Greeting) => return connection.send(&own_greeting),
-            Err(PairingError::Element) => return Ok(()),
+            Err(PairingError::ProtocolMismatch) => return connection.send(&own_greeting),
+            Err(PairingError::InvalidGroupElement) => return Ok(()),
         };
         connection.send(&own_greeting)?;
         let join_code_proof = connection.receive()?;
         if !self.try_admit_client(session.verify_key_confirmation(&join_code_proof), peer, attempts) {
             return Ok(());
         }
-        let sent = connection
+        let send_result = connection
             .send(&session.key_confirmation())
             .and_then(|()| connection.send_encrypted(&session, &self.ticket));
-        let name = sent.and_then(|()| connection.receive_encrypted(&session));
+        let name = send_result.and_then(|()| connection.receive_encrypted(&session));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
         // The host has joined even if printing fails.
         let _ = self.console.print(&match name {
@@ -129,14 +129,14 @@ impl Invitation<'_> {
     /// Decides whether the client gets the key. Deciding and counting under one lock limits concurrent guesses too.
     fn try_admit_client(&self, is_code_valid: bool, peer: IpAddr, attempts: &Mutex<JoinAttemptCounts>) -> bool {
         let mut attempts = lock_attempt_counts(attempts);
-        if attempts.admitted_clients == self.max_uses
+        if attempts.admitted_count == self.max_uses
             || attempts.wrong_code_count == WRONG_JOIN_CODES_MAX
             || clock::now() >= self.expires_at
         {
             return false;
         }
         if is_code_valid {
-            attempts.admitted_clients += 1;
+            attempts.admitted_count += 1;
             attempts.attempts_in_progress += 1;
         } else {
             attempts.wrong_code_count += 1;

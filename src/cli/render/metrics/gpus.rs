@@ -18,13 +18,13 @@ pub(super) const METRICS: &[Metric] = &[
                 let (mig, note) = (gpu.mig.to_string(), gpu.note.unwrap_or_default());
                 (gpu_labels(gpu, &[("vendor", gpu.vendor.as_str()), ("mig", &mig), ("note", note)]), 1.0)
             };
-            uniquely_numbered_rows(host).iter().map(sample).collect()
+            rows_with_unique_indices(host).iter().map(sample).collect()
         },
     },
     Metric {
         name: "peermon_gpu_state",
         help: "1 for the current state of a GPU",
-        samples: |host| uniquely_numbered_rows(host).iter().flat_map(state_samples).collect(),
+        samples: |host| rows_with_unique_indices(host).iter().flat_map(state_samples).collect(),
     },
     Metric {
         name: "peermon_gpu_set_aside",
@@ -68,12 +68,12 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_gpu_user_share_ratio",
         help: "Share of a GPU that a user has reserved or is using; its users have equal shares",
-        samples: |host| uniquely_numbered_rows(host).iter().flat_map(user_samples).collect(),
+        samples: |host| rows_with_unique_indices(host).iter().flat_map(user_samples).collect(),
     },
 ];
 
 /// Each vendor's indices start at 0, so a host with several vendors has its GPUs numbered consecutively instead.
-fn uniquely_numbered_rows(host: &HostView) -> Vec<GpuRow> {
+fn rows_with_unique_indices(host: &HostView) -> Vec<GpuRow> {
     let mut gpus = rows(host);
     if gpus.windows(2).any(|pair| pair[0].vendor != pair[1].vendor) {
         for (position, gpu) in gpus.iter_mut().enumerate() {
@@ -83,13 +83,13 @@ fn uniquely_numbered_rows(host: &HostView) -> Vec<GpuRow> {
     gpus
 }
 
-fn gpu_labels(gpu: &GpuRow, more: &[(&str, &str)]) -> String {
+fn gpu_labels(gpu: &GpuRow, extra_labels: &[(&str, &str)]) -> String {
     let index = gpu.index.to_string();
-    labels(&[&[("gpu", index.as_str()), ("model", gpu.model.as_str())][..], more].concat())
+    labels(&[&[("gpu", index.as_str()), ("model", gpu.model.as_str())][..], extra_labels].concat())
 }
 
 fn samples_per_gpu(host: &HostView, value: fn(&GpuRow) -> Option<f64>) -> Vec<Sample> {
-    uniquely_numbered_rows(host).iter().filter_map(|gpu| Some((gpu_labels(gpu, &[]), value(gpu)?))).collect()
+    rows_with_unique_indices(host).iter().filter_map(|gpu| Some((gpu_labels(gpu, &[]), value(gpu)?))).collect()
 }
 
 fn state_samples(gpu: &GpuRow) -> Vec<Sample> {

@@ -69,8 +69,8 @@ pub fn text(
         let family = if is_openmetrics { name.trim_end_matches("_total") } else { name };
         write!(text, "# HELP {family} {help}\n# TYPE {family} {kind}\n").expect("writing to a String cannot fail");
         // A peer can report the same name twice, and a duplicate series can fail the whole scrape.
-        let mut written = BTreeSet::new();
-        for (labels, value) in samples.iter().filter(|(labels, _)| written.insert(labels)) {
+        let mut written_labels = BTreeSet::new();
+        for (labels, value) in samples.iter().filter(|(labels, _)| written_labels.insert(labels)) {
             let labels = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
             writeln!(text, "{name}{labels} {value}").expect("writing to a String cannot fail");
         }
@@ -107,7 +107,7 @@ pub fn text(
     if let Some(daemon) = daemon {
         let isolated = [(String::new(), f64::from(daemon.isolated))];
         write_family("peermon_isolated", "gauge", "1 if this daemon has lost contact with all peers", &isolated);
-        let by_direction = |received: u64, sent: u64| {
+        let samples_by_direction = |received: u64, sent: u64| {
             [("received", received), ("sent", sent)]
                 .map(|(direction, count)| (format!("direction=\"{direction}\""), count as f64))
         };
@@ -115,13 +115,13 @@ pub fn text(
             "peermon_datagrams_total",
             "counter",
             "Gossip datagrams sent and received by this daemon",
-            &by_direction(daemon.datagrams_in, daemon.datagrams_out),
+            &samples_by_direction(daemon.datagrams_in, daemon.datagrams_out),
         );
         write_family(
             "peermon_datagram_bytes_total",
             "counter",
             "Payload bytes of gossip datagrams",
-            &by_direction(daemon.bytes_in, daemon.bytes_out),
+            &samples_by_direction(daemon.bytes_in, daemon.bytes_out),
         );
     }
     if is_openmetrics { text + "# EOF\n" } else { text }

@@ -26,11 +26,11 @@ const URGENT_BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// Rate limit for urgent bundles, which bounds the cost of an update storm.
 const URGENT_BATCHES_PER_BURST: u32 = 3;
-const URGENT_BATCH_RATE_LIMIT_PERIOD: Duration = Duration::from_millis(500);
+const URGENT_BATCH_REFILL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Bundles of load reports alone have a lower rate, so that a cluster-wide job start leaves room for suspicions and
 /// refutations.
-const LOAD_REPORT_RATE_LIMIT_PERIOD: Duration = Duration::from_millis(750);
+const LOAD_REPORT_REFILL_INTERVAL: Duration = Duration::from_millis(750);
 
 /// Per-origin limit on relayed urgent bytes: a 32 KiB burst, then 2 kB/s. Sending a metadata record to the largest
 /// group takes 23 kB.
@@ -57,7 +57,7 @@ const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Without groups, this many peers forward urgent records to hosts that we cannot reach. The six transmissions of a
 /// suspicion then try many different paths.
-const RELAYS_TO_UNREACHABLE_HOSTS: usize = 2;
+const FALLBACK_RELAY_COUNT: usize = 2;
 
 /// A reference to a record, resolved at send time so that the latest version is sent. Reports and metadata sort first:
 /// suspicions can fill many datagrams, and a refutation must arrive within 0.7 s.
@@ -118,9 +118,9 @@ pub(crate) struct BroadcastSender<'a> {
 pub(crate) struct Relay {
     /// Hosts with a queued report, and the prefix length of the target group.
     routine_report_queue: BTreeMap<NodeId, u8>,
-    routine_deadline: Option<Timestamp>,
+    routine_flush_at: Option<Timestamp>,
     urgent_queue: BTreeMap<DedupKey, (RecordRef, u8)>,
-    urgent_deadline: Option<Timestamp>,
+    urgent_flush_at: Option<Timestamp>,
     urgent_rate_limit: TokenBucket,
     load_report_rate_limit: TokenBucket,
     /// The latest relayed version of each topic, and when it was queued.
@@ -147,11 +147,11 @@ impl Relay {
     pub fn new(now: Timestamp) -> Self {
         Self {
             routine_report_queue: BTreeMap::new(),
-            routine_deadline: None,
+            routine_flush_at: None,
             urgent_queue: BTreeMap::new(),
-            urgent_deadline: None,
-            urgent_rate_limit: TokenBucket::new(now, URGENT_BATCHES_PER_BURST, URGENT_BATCH_RATE_LIMIT_PERIOD),
-            load_report_rate_limit: TokenBucket::new(now, URGENT_BATCHES_PER_BURST, LOAD_REPORT_RATE_LIMIT_PERIOD),
+            urgent_flush_at: None,
+            urgent_rate_limit: TokenBucket::new(now, URGENT_BATCHES_PER_BURST, URGENT_BATCH_REFILL_INTERVAL),
+            load_report_rate_limit: TokenBucket::new(now, URGENT_BATCHES_PER_BURST, LOAD_REPORT_REFILL_INTERVAL),
             relayed_versions: BTreeMap::new(),
             rate_limits_by_source: BTreeMap::new(),
             retransmissions: Vec::new(),
@@ -164,17 +164,17 @@ impl Relay {
 
     pub fn deadline(&self) -> Option<Timestamp> {
         let retransmit_at = (!self.retransmissions.is_empty()).then_some(self.retransmit_deadline);
-        self.routine_deadline.into_iter().chain(self.urgent_deadline).chain(retransmit_at).min()
+        self.routine_flush_at.into_iter().chain(self.urgent_flush_at).chain(retransmit_at).min()
     }
 
     fn enqueue_routine_report(&mut self, id: NodeId, prefix_bits: u8, deadline: Timestamp) {
         let queued_prefix_bits = self.routine_report_queue.entry(id).or_insert(prefix_bits);
         *queued_prefix_bits = (*queued_prefix_bits).min(prefix_bits);
-        self.routine_deadline = Some(self.routine_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
+        self.routine_flush_at = Some(self.routine_flush_at.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
     /// Charges `bytes` to the rate limit of `origin`. Returns whether they are allowed.
-    fn try_charge_source_rate_limit(&mut self, now: Timestamp, source_host: NodeId, bytes: usize) -> bool {
+    fn try_take_source_tokens(&mut self, now: Timestamp, source_host: NodeId, bytes: usize) -> bool {
         if self.rate_limits_by_source.len() >= RATE_LIMITED_SOURCES_MAX
             && !self.rate_limits_by_source.contains_key(&source_host)
         {
@@ -212,7 +212,7 @@ impl Relay {
         self.relayed_versions.insert(key, (record_ref.version, now));
         self.urgent_queue.insert(key, (record_ref, prefix_bits));
         let deadline = now.after(URGENT_BATCH_DELAY).max(self.urgent_rate_limit.next_token_time());
-        self.urgent_deadline = Some(self.urgent_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
+        self.urgent_flush_at = Some(self.urgent_flush_at.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
     /// Schedules `remaining` retransmissions without delaying those already pending.
@@ -317,8 +317,8 @@ impl Relay {
             return;
         }
         let group = groups::group_members(&cx.live_set.live_ids, failed_relay, prefix_bits);
-        let others = group.iter().copied().filter(|id| *id != failed_relay && *id != cx.local_id);
-        if let Some(relay) = broadcast_sender.relay_selector.best_relay(cx, others) {
+        let other_members = group.iter().copied().filter(|id| *id != failed_relay && *id != cx.local_id);
+        if let Some(relay) = broadcast_sender.relay_selector.best_relay(cx, other_members) {
             let records = cx.roster.latest_records(cx.now, cx.local_id);
             broadcast_sender.send(
                 cx,
@@ -357,7 +357,7 @@ impl Relay {
                 Urgency::Urgent => {
                     let bytes: usize =
                         resolve_records(cx, *record_ref).iter().map(|record| record.value.wire_bytes()).sum();
-                    if self.try_charge_source_rate_limit(
+                    if self.try_take_source_tokens(
                         cx.now,
                         source_host.unwrap_or(record_ref.id),
                         (DATAGRAM_OVERHEAD_BYTES + bytes) * recipient_count,
@@ -381,8 +381,8 @@ impl Relay {
         is_validating: impl Fn(NodeId) -> bool,
         broadcast_sender: &mut BroadcastSender,
     ) {
-        if self.routine_deadline.is_some_and(|deadline| deadline <= cx.now) {
-            self.routine_deadline = None;
+        if self.routine_flush_at.is_some_and(|deadline| deadline <= cx.now) {
+            self.routine_flush_at = None;
             let verified_reports = self.routine_report_queue.iter().filter(|(id, _)| cx.roster.is_verified(**id));
             let record_batch: Vec<(u8, Vec<Aged<Record>>)> = verified_reports
                 .map(|(id, prefix_bits)| (*prefix_bits, cx.roster.latest_records(cx.now, *id)))
@@ -390,7 +390,7 @@ impl Relay {
             self.routine_report_queue.clear();
             broadcast_sender.send_batches_to_group(cx, Urgency::Routine, &record_batch);
         }
-        if self.urgent_deadline.is_some_and(|deadline| deadline <= cx.now) {
+        if self.urgent_flush_at.is_some_and(|deadline| deadline <= cx.now) {
             self.flush_urgent_records(cx, is_validating, broadcast_sender);
         }
         if self.retransmit_deadline <= cx.now && !self.retransmissions.is_empty() {
@@ -411,45 +411,49 @@ impl Relay {
     ) {
         self.urgent_queue.retain(|_, (record_ref, _)| cx.roster.get(record_ref.id).is_some());
         // Hold back unverified hosts, and metadata records under validation, which would resolve to their old version.
-        let must_wait = |record_ref: &RecordRef| {
+        let is_held_back = |record_ref: &RecordRef| {
             record_ref.is_metadata() && is_validating(record_ref.id) || !cx.roster.is_verified(record_ref.id)
         };
-        let sendable: BTreeMap<DedupKey, (RecordRef, u8)> = self
+        let sendable_records: BTreeMap<DedupKey, (RecordRef, u8)> = self
             .urgent_queue
             .iter()
-            .filter(|(_, (record_ref, _))| !must_wait(record_ref))
+            .filter(|(_, (record_ref, _))| !is_held_back(record_ref))
             .map(|(key, entry)| (*key, *entry))
             .collect();
-        self.urgent_deadline = (sendable.len() < self.urgent_queue.len()).then(|| cx.now.after(URGENT_BATCH_DELAY));
-        if sendable.is_empty() {
+        self.urgent_flush_at =
+            (sendable_records.len() < self.urgent_queue.len()).then(|| cx.now.after(URGENT_BATCH_DELAY));
+        if sendable_records.is_empty() {
             return;
         }
         let is_load_report = |record_ref: &RecordRef| {
             record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
         };
-        if sendable.values().all(|(record_ref, _)| is_load_report(record_ref))
+        if sendable_records.values().all(|(record_ref, _)| is_load_report(record_ref))
             && !self.load_report_rate_limit.try_take(cx.now)
         {
             // Check again soon: one of the reports may turn out to be a refutation.
-            self.urgent_deadline =
+            self.urgent_flush_at =
                 Some(self.load_report_rate_limit.next_token_time().min(cx.now.after(URGENT_BATCH_DELAY)));
             return;
         }
         if !self.urgent_rate_limit.try_take(cx.now) {
-            self.urgent_deadline = Some(self.urgent_rate_limit.next_token_time());
+            self.urgent_flush_at = Some(self.urgent_rate_limit.next_token_time());
             return;
         }
-        self.urgent_queue.retain(|key, _| !sendable.contains_key(key));
+        self.urgent_queue.retain(|key, _| !sendable_records.contains_key(key));
         self.relayed_versions.retain(|_, (_, queued_at)| cx.now.since(*queued_at) < DEDUP_CACHE_TTL);
         let is_sent_with_metadata = |record_ref: &RecordRef, prefix_bits: u8| {
             let metadata_key = RecordRef { kind: RecordKind::Card as u32, ..*record_ref }.dedup_key();
             !record_ref.is_metadata()
-                && sendable.get(&metadata_key).is_some_and(|(_, shortest_prefix)| *shortest_prefix <= prefix_bits)
+                && sendable_records
+                    .get(&metadata_key)
+                    .is_some_and(|(_, shortest_prefix)| *shortest_prefix <= prefix_bits)
         };
-        let to_send =
-            sendable.values().filter(|(record_ref, prefix_bits)| !is_sent_with_metadata(record_ref, *prefix_bits));
+        let records_to_send = sendable_records
+            .values()
+            .filter(|(record_ref, prefix_bits)| !is_sent_with_metadata(record_ref, *prefix_bits));
         let record_batch: Vec<(u8, Vec<Aged<Record>>)> =
-            to_send.map(|(record_ref, prefix_bits)| (*prefix_bits, resolve_records(cx, *record_ref))).collect();
+            records_to_send.map(|(record_ref, prefix_bits)| (*prefix_bits, resolve_records(cx, *record_ref))).collect();
         broadcast_sender.send_batches_to_group(cx, Urgency::Urgent, &record_batch);
     }
 }
@@ -527,7 +531,7 @@ impl BroadcastSender<'_> {
         let mut relays: Vec<NodeId> =
             cx.live_set.responsive_ids.iter().copied().filter(|id| *id != cx.local_id).collect();
         self.rng.shuffle(&mut relays);
-        for relay in relays.into_iter().take(RELAYS_TO_UNREACHABLE_HOSTS) {
+        for relay in relays.into_iter().take(FALLBACK_RELAY_COUNT) {
             let message = Message::Handover { bits: 0, urgency: Urgency::Urgent, records: records.to_vec() };
             self.send(cx, Urgency::Urgent, relay, message);
         }
@@ -561,7 +565,11 @@ impl BroadcastSender<'_> {
 
 /// Batching delay for the routine reports of a host with this interval.
 fn batch_delay(cx: &GossipContext, interval: Duration) -> Duration {
-    if cx.settings.is_disabled(ProtocolMechanism::Holding) { Duration::ZERO } else { interval / BATCH_DELAY_DIVISOR }
+    if cx.settings.is_disabled(ProtocolMechanism::RelayBatching) {
+        Duration::ZERO
+    } else {
+        interval / BATCH_DELAY_DIVISOR
+    }
 }
 
 /// Resolves `record_ref` to the latest stored records.

@@ -28,16 +28,16 @@ const MISSED_DELIVERY_WINDOW_INTERVALS: u32 = 2;
 
 /// One repair request in this many goes to an arbitrary member, the rest to our relays. This covers every host while
 /// keeping the set of active peers small.
-const RANDOM_PEER_CHANCE_DENOMINATOR: usize = 12;
+const REPAIRS_PER_RANDOM_PEER: usize = 12;
 
 /// At most one group member in this many is demoted as a failed relay, which limits the effect of false complaints.
-const DEMOTED_RELAY_LIMIT_DIVISOR: usize = 3;
+const MEMBERS_PER_DEMOTED_RELAY: usize = 3;
 
 /// Why a peer is demoted as a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RelayDemotionReason {
     /// It complained about another relay. Complaining must not be a way to become one.
-    Complained,
+    ReportedAnotherRelay,
     /// It does not forward handovers.
     NotForwarding,
 }
@@ -59,11 +59,8 @@ impl RelaySelector {
 
     /// The best relay among `members`. A demoted peer is the last resort.
     pub fn best_relay(&self, cx: &GossipContext, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
-        let rank_lifetime = if cx.settings.is_disabled(ProtocolMechanism::StayingRelays) {
-            Duration::ZERO
-        } else {
-            RELAY_RANK_LIFETIME
-        };
+        let rank_lifetime =
+            if cx.settings.is_disabled(ProtocolMechanism::StableRelays) { Duration::ZERO } else { RELAY_RANK_LIFETIME };
         members.min_by_key(|id| (self.demotion_reason(cx.now, *id), self.rank(cx.now, *id, rank_lifetime)))
     }
 
@@ -74,13 +71,13 @@ impl RelaySelector {
     }
 
     fn demotion_reason(&self, now: Timestamp, id: NodeId) -> Option<RelayDemotionReason> {
-        self.demoted_relays.get(&id).filter(|(until, _)| *until > now).map(|(_, reason)| *reason)
+        self.demoted_relays.get(&id).filter(|(demoted_until, _)| *demoted_until > now).map(|(_, reason)| *reason)
     }
 
     fn rank(&self, now: Timestamp, id: NodeId, rank_lifetime: Duration) -> u64 {
         let lifetime_micros = (rank_lifetime.as_micros() as u64).max(1);
-        let age = now.as_micros() as u64 + self.hash(id, 0) % lifetime_micros;
-        self.hash(id, 1 + age / lifetime_micros)
+        let staggered_now_micros = now.as_micros() as u64 + self.hash(id, 0) % lifetime_micros;
+        self.hash(id, 1 + staggered_now_micros / lifetime_micros)
     }
 
     fn hash(&self, id: NodeId, epoch: u64) -> u64 {
@@ -93,7 +90,7 @@ impl RelaySelector {
     pub fn record_missed_delivery(&mut self, cx: &GossipContext, requester: NodeId) {
         let window = cx.settings.interval * MISSED_DELIVERY_WINDOW_INTERVALS;
         self.missed_deliveries.retain(|_, complained_at| cx.now.since(*complained_at) < window);
-        self.demoted_relays.retain(|_, (until, _)| *until > cx.now);
+        self.demoted_relays.retain(|_, (demoted_until, _)| *demoted_until > cx.now);
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || !cx.live_set.is_live(requester) {
             return;
         }
@@ -104,20 +101,20 @@ impl RelaySelector {
         if hosts_missing_reports.len() < MISSED_DELIVERY_THRESHOLD || group.contains(&cx.local_id) {
             return;
         }
-        let until = cx.now.after(RELAY_RANK_LIFETIME);
+        let demoted_until = cx.now.after(RELAY_RANK_LIFETIME);
         let demoted_count = group
             .iter()
             .filter(|id| self.demotion_reason(cx.now, **id) == Some(RelayDemotionReason::NotForwarding))
             .count();
         if let Some(relay) = self
             .best_relay(cx, group.iter().copied())
-            .filter(|_| (demoted_count + 1) * DEMOTED_RELAY_LIMIT_DIVISOR <= group.len())
+            .filter(|_| (demoted_count + 1) * MEMBERS_PER_DEMOTED_RELAY <= group.len())
         {
-            self.demoted_relays.insert(relay, (until, RelayDemotionReason::NotForwarding));
+            self.demoted_relays.insert(relay, (demoted_until, RelayDemotionReason::NotForwarding));
         }
         for id in hosts_missing_reports {
             self.missed_deliveries.remove(&id);
-            self.demoted_relays.entry(id).or_insert((until, RelayDemotionReason::Complained));
+            self.demoted_relays.entry(id).or_insert((demoted_until, RelayDemotionReason::ReportedAnotherRelay));
         }
     }
 }
@@ -138,7 +135,7 @@ impl PeerSelector<'_> {
     /// Usually one of our relays. `None` means that the caller should pick any member.
     pub fn preferred_peer(&self, cx: &GossipContext, rng: &mut SeededRng) -> Option<NodeId> {
         let use_random_peer =
-            cx.settings.is_disabled(ProtocolMechanism::StayingRelays) || rng.below(RANDOM_PEER_CHANCE_DENOMINATOR) == 0;
+            cx.settings.is_disabled(ProtocolMechanism::StableRelays) || rng.below(REPAIRS_PER_RANDOM_PEER) == 0;
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || use_random_peer {
             return None;
         }
@@ -262,7 +259,7 @@ mod tests {
             .iter()
             .filter(|id| selector.demotion_reason(fixture.now, **id) == Some(RelayDemotionReason::NotForwarding))
             .count();
-        assert!(demoted_count * DEMOTED_RELAY_LIMIT_DIVISOR <= group.len(), "{demoted_count} of {}", group.len());
+        assert!(demoted_count * MEMBERS_PER_DEMOTED_RELAY <= group.len(), "{demoted_count} of {}", group.len());
         selector.remove_host(falsely_complaining_hosts[0]);
         assert_eq!(selector.demotion_reason(fixture.now, falsely_complaining_hosts[0]), None);
     }

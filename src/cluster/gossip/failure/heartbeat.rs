@@ -25,13 +25,13 @@ const HEARTBEAT_PERIOD_MAX: Duration = Duration::from_millis(2_400);
 
 /// With groups and T up to this, bundles arrive about every second. A restarted host rejoins from those, so heartbeats
 /// need not rotate.
-const FREQUENT_REPORTS_INTERVAL_MAX: Duration = Duration::from_secs(5);
+const ROTATION_EXEMPT_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Allowed lateness of a rotating heartbeat.
 const HEARTBEAT_LATENESS_MAX: Duration = Duration::from_millis(250);
 
 /// Allowed silence beyond the heartbeat period before probing starts.
-const EXTRA_SILENCE_BEFORE_PROBE: Duration = Duration::from_millis(500);
+const HEARTBEAT_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
 /// Pings per probe. At 30% loss all twelve round trips fail once in 3,000 probes.
 const PINGS_PER_PROBE: u8 = 12;
@@ -41,21 +41,21 @@ const PING_INTERVAL: Duration = Duration::from_millis(80);
 const INDIRECT_PROBE_PEER_COUNT: usize = 3;
 
 /// A host may be unreachable if a helper hears it while this many of our pings go unanswered.
-const UNANSWERED_PINGS_MIN: u8 = 4;
+const UNANSWERED_PINGS_THRESHOLD: u8 = 4;
 
 /// Deadline for a new report after a helper claims that a ring neighbour is alive. The claim alone could be false.
-const NEW_REPORT_TIMEOUT: Duration = Duration::from_millis(700);
+const ALIVE_CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Maximum number of hosts watched only because they send us heartbeats.
-const EXTRA_WATCHED_HOSTS_MAX: usize = 64;
+const WATCHED_NON_NEIGHBOURS_MAX: usize = 64;
 
 /// A watcher silent for this long, and for over 1.25 T, may be cut off and is pinged instead of sent a heartbeat. The
 /// time is long because with groups, neighbours are heard only by chance.
-const WATCHER_SILENCE_MIN: Duration = Duration::from_secs(120);
+const SILENT_WATCHER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A peer silent for this long is not expected to help. This exceeds the isolation timeout, so a disconnected host
 /// suspects no peer.
-const INDIRECT_PROBER_SILENCE_MAX: Duration = Duration::from_secs(20);
+const SILENT_PROBER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An extended timeout is kept for this many intervals, and as many again per doubling.
 const BACKOFF_RETENTION_INTERVALS: u32 = 10;
@@ -70,7 +70,7 @@ pub(crate) struct FailureDetector {
     next_watcher_index: usize,
     next_rotating_heartbeat_at: Timestamp,
     /// Hosts that send us heartbeats but are not our ring neighbours, because they reach fewer peers.
-    extra_watched_hosts: BTreeSet<NodeId>,
+    watched_non_neighbours: BTreeSet<NodeId>,
     timeout_backoffs: BTreeMap<NodeId, TimeoutBackoff>,
     /// Cached deadline. Traffic can only postpone it.
     deadline: Option<Timestamp>,
@@ -102,7 +102,7 @@ struct Probe {
     token: u32,
     pings_sent: u8,
     next_ping_at: Timestamp,
-    port_closed: bool,
+    is_port_closed: bool,
     indirect_probers: Vec<NodeId>,
     indirect_probe_failed: bool,
     /// When a helper first reported the host alive.
@@ -122,7 +122,7 @@ fn heartbeat_period(interval: Duration) -> Duration {
 }
 
 fn watcher_count(cx: &GossipContext) -> usize {
-    if cx.settings.is_disabled(ProtocolMechanism::FewWatchers) {
+    if cx.settings.is_disabled(ProtocolMechanism::ReducedWatcherCount) {
         BENCHMARK_WATCHERS_PER_HOST
     } else {
         WATCHERS_PER_HOST
@@ -138,7 +138,7 @@ fn heartbeat_rotation_interval(cx: &GossipContext) -> Duration {
 /// Whether a host with this interval rotates its heartbeats.
 fn rotates_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
     let receives_frequent_reports =
-        cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= FREQUENT_REPORTS_INTERVAL_MAX;
+        cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= ROTATION_EXEMPT_INTERVAL_MAX;
     heartbeat_period(interval) > heartbeat_rotation_interval(cx) && !receives_frequent_reports
 }
 
@@ -150,7 +150,7 @@ impl Probe {
             token,
             pings_sent: 0,
             next_ping_at: now,
-            port_closed: false,
+            is_port_closed: false,
             indirect_probers,
             indirect_probe_failed: false,
             reported_alive_at: None,
@@ -186,7 +186,7 @@ impl FailureDetector {
             watchers: Vec::new(),
             next_watcher_index: 0,
             next_rotating_heartbeat_at: Timestamp::ZERO,
-            extra_watched_hosts: BTreeSet::new(),
+            watched_non_neighbours: BTreeSet::new(),
             timeout_backoffs: BTreeMap::new(),
             deadline: None,
         }
@@ -205,7 +205,7 @@ impl FailureDetector {
 
     /// Recomputes watchers and watched hosts from the ring. Each newly watched host is checked for reachability.
     pub fn update_watch_assignments(&mut self, cx: &GossipContext, out: &mut Effects) {
-        if cx.settings.is_disabled(ProtocolMechanism::Watching) {
+        if cx.settings.is_disabled(ProtocolMechanism::FailureDetection) {
             return;
         }
         let sorted_host_ids = &cx.live_set.responsive_ids;
@@ -216,18 +216,18 @@ impl FailureDetector {
         let successor = |steps: usize| sorted_host_ids[(index + steps) % sorted_host_ids.len()];
         self.watchers = (1..=count).map(successor).map(|id| Watcher { id, last_sent: self.last_sent(id) }).collect();
         let neighbours: Vec<NodeId> = (1..=count).map(|steps| successor(sorted_host_ids.len() - steps)).collect();
-        self.extra_watched_hosts.retain(|id| sorted_host_ids.binary_search(id).is_ok() && !neighbours.contains(id));
+        self.watched_non_neighbours.retain(|id| sorted_host_ids.binary_search(id).is_ok() && !neighbours.contains(id));
         // The host that replaces a suspect may have crashed together with all its watchers.
         let has_suspect_neighbour =
             self.watched.iter().any(|watched| watched.is_neighbour && cx.is_suspect(watched.id));
-        let extra_hosts = self.extra_watched_hosts.iter().map(|id| (*id, false));
-        let watched = neighbours.into_iter().map(|id| (id, true)).chain(extra_hosts).map(|(id, is_neighbour)| {
+        let non_neighbours = self.watched_non_neighbours.iter().map(|id| (*id, false));
+        let watched = neighbours.into_iter().map(|id| (id, true)).chain(non_neighbours).map(|(id, is_neighbour)| {
             let existing = self.watched.iter().find(|watched| watched.id == id).cloned();
             let existing = existing.unwrap_or_else(|| {
                 out.push(Effect::CheckReachability(id));
-                let may_lack_watchers =
+                let should_probe_immediately =
                     has_suspect_neighbour && is_neighbour && !self.timeout_backoffs.contains_key(&id);
-                let probe = may_lack_watchers.then(|| Probe::new(cx.now, &mut self.rng));
+                let probe = should_probe_immediately.then(|| Probe::new(cx.now, &mut self.rng));
                 WatchedHost { id, watched_since: cx.now, is_neighbour, last_heartbeat: None, probe }
             });
             WatchedHost { is_neighbour, ..existing }
@@ -245,10 +245,10 @@ impl FailureDetector {
         let is_reachable = cx.live_set.responsive_ids.binary_search(&sender).is_ok();
         if is_reachable
             && !self.is_watching(sender)
-            && self.extra_watched_hosts.len() < EXTRA_WATCHED_HOSTS_MAX
+            && self.watched_non_neighbours.len() < WATCHED_NON_NEIGHBOURS_MAX
             && sender != cx.local_id
         {
-            self.extra_watched_hosts.insert(sender);
+            self.watched_non_neighbours.insert(sender);
             self.update_watch_assignments(cx, out);
         }
     }
@@ -307,24 +307,24 @@ impl FailureDetector {
 
     fn update_deadline(&mut self, cx: &GossipContext) {
         let period = heartbeat_period(cx.settings.interval);
-        let heartbeats = self.watchers.iter().map(|watcher| watcher.last_sent.after(period));
+        let heartbeat_deadlines = self.watchers.iter().map(|watcher| watcher.last_sent.after(period));
         let next_rotating_heartbeat_at =
             rotates_heartbeats(cx, cx.settings.interval).then_some(self.next_rotating_heartbeat_at);
-        let probes = self.watched.iter().map(|watched| match &watched.probe {
+        let probe_deadlines = self.watched.iter().map(|watched| match &watched.probe {
             Some(probe) => probe.next_ping_at,
             None => {
                 watched.heartbeat_overdue_at(cx).into_iter().fold(self.probe_start_time(cx, watched), Timestamp::min)
             }
         });
-        self.deadline = heartbeats.chain(next_rotating_heartbeat_at).chain(probes).min();
+        self.deadline = heartbeat_deadlines.chain(next_rotating_heartbeat_at).chain(probe_deadlines).min();
     }
 
     /// When a watched host's silence triggers a probe.
     fn probe_start_time(&self, cx: &GossipContext, watched: &WatchedHost) -> Timestamp {
         let interval = cx.roster.get(watched.id).map_or(cx.settings.interval, Host::interval);
-        let silence = heartbeat_period(interval) + EXTRA_SILENCE_BEFORE_PROBE;
+        let silence = heartbeat_period(interval) + HEARTBEAT_GRACE_PERIOD;
         let doublings = self.timeout_backoffs.get(&watched.id).map_or(0, |backoff| backoff.doublings);
-        let max_timeout = interval.max(HEARTBEAT_PERIOD_MAX + EXTRA_SILENCE_BEFORE_PROBE);
+        let max_timeout = interval.max(HEARTBEAT_PERIOD_MAX + HEARTBEAT_GRACE_PERIOD);
         watched.silent_since(cx).after((silence * 2u32.saturating_pow(doublings)).min(max_timeout))
     }
 
@@ -346,15 +346,15 @@ impl FailureDetector {
             }
         }
         for index in 0..self.watched.len() {
-            self.update_probe_of_host(cx, index, out);
+            self.update_host_probe(cx, index, out);
         }
-        self.watched.retain(|watched| watched.is_neighbour || self.extra_watched_hosts.contains(&watched.id));
+        self.watched.retain(|watched| watched.is_neighbour || self.watched_non_neighbours.contains(&watched.id));
         self.update_deadline(cx);
     }
 
     /// Sends a heartbeat, or checks reachability if the watcher has long been silent and may be cut off.
     fn send_heartbeat(&mut self, cx: &GossipContext, watcher: NodeId, out: &mut Effects) {
-        if !cx.is_silent_for(watcher, WATCHER_SILENCE_MIN) {
+        if !cx.is_silent_for(watcher, SILENT_WATCHER_TIMEOUT) {
             return self.send(cx, watcher, Message::Heartbeat, out);
         }
         self.record_message_sent(cx.now, watcher);
@@ -362,13 +362,13 @@ impl FailureDetector {
     }
 
     /// Starts, advances or ends the probe of the watched host at `index`.
-    fn update_probe_of_host(&mut self, cx: &GossipContext, index: usize, out: &mut Effects) {
+    fn update_host_probe(&mut self, cx: &GossipContext, index: usize, out: &mut Effects) {
         let mut watched = self.watched[index].clone();
         if let Some(started_at) = watched.probe.as_ref().map(|probe| probe.started_at) {
             if watched.silent_since(cx) > started_at {
                 watched.probe = None;
                 // A non-neighbour that responds but sends no heartbeats has chosen other watchers.
-                self.extra_watched_hosts.remove(&watched.id);
+                self.watched_non_neighbours.remove(&watched.id);
             } else if watched.has_sent_all_pings()
                 && cx.roster.get(watched.id).and_then(Host::newest_record_at) > Some(started_at)
             {
@@ -395,7 +395,7 @@ impl FailureDetector {
     fn advance_probe(&mut self, cx: &GossipContext, watched: &mut WatchedHost, out: &mut Effects) {
         let id = watched.id;
         let Some(probe) = &mut watched.probe else { return };
-        if probe.pings_sent < PINGS_PER_PROBE && !probe.port_closed {
+        if probe.pings_sent < PINGS_PER_PROBE && !probe.is_port_closed {
             probe.pings_sent += 1;
             probe.next_ping_at = cx.now.after(PING_INTERVAL);
             self.send(cx, id, Message::Ping { token: probe.token }, out);
@@ -413,15 +413,15 @@ impl FailureDetector {
             return;
         }
         out.push(Effect::PingsUnanswered(id, probe.started_at));
-        let is_long_silent = |other: &NodeId| cx.is_silent_for(*other, INDIRECT_PROBER_SILENCE_MAX);
+        let is_long_silent = |other: &NodeId| cx.is_silent_for(*other, SILENT_PROBER_TIMEOUT);
         let has_no_indirect_probers = cx
             .live_set
             .responsive_ids
             .iter()
             .all(|other| *other == cx.local_id || *other == id || is_long_silent(other));
-        let new_report_deadline =
-            probe.reported_alive_at.map(|reported_alive_at| reported_alive_at.after(NEW_REPORT_TIMEOUT));
-        if let Some(until) = new_report_deadline.filter(|until| *until > cx.now) {
+        let confirmation_deadline =
+            probe.reported_alive_at.map(|reported_alive_at| reported_alive_at.after(ALIVE_CONFIRMATION_TIMEOUT));
+        if let Some(until) = confirmation_deadline.filter(|until| *until > cx.now) {
             probe.next_ping_at = until;
         } else if probe.indirect_probe_failed || probe.reported_alive_at.is_some() || has_no_indirect_probers {
             watched.probe = None;
@@ -478,7 +478,7 @@ impl FailureDetector {
     pub fn handle_port_unreachable(&mut self, now: Timestamp, id: NodeId) {
         let probe = Probe::new(now, &mut self.rng);
         if let Some(watched) = self.watched.iter_mut().find(|watched| watched.id == id) {
-            watched.probe.get_or_insert(probe).port_closed = true;
+            watched.probe.get_or_insert(probe).is_port_closed = true;
             self.deadline = Some(now);
         }
     }
@@ -502,7 +502,7 @@ impl FailureDetector {
                     probe.reported_alive_at.get_or_insert(now);
                 }
                 Verdict::Alive => {
-                    if probe.pings_sent >= UNANSWERED_PINGS_MIN {
+                    if probe.pings_sent >= UNANSWERED_PINGS_THRESHOLD {
                         out.push(Effect::PingsUnanswered(watched.id, probe.started_at));
                     }
                     watched.probe = None;

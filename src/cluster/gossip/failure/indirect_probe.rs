@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn probe_reports_recently_heard_host_alive_and_notifies_it() {
+    fn recently_seen_probe_target_is_reported_alive_and_notified() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let out = request_probe(&fixture, &mut IndirectProbes::default(), 1);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn probed_hosts_new_report_is_forwarded_to_requester_once() {
+    fn new_report_from_probe_target_is_forwarded_once() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let mut indirect_probes = IndirectProbes::default();

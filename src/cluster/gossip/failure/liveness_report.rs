@@ -8,7 +8,7 @@ use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// Rate limit for requests.
-const REQUEST_BURST: u32 = 8;
+const REQUEST_BURST_MAX: u32 = 8;
 const REQUEST_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A report younger than this is reused.
@@ -16,7 +16,7 @@ const REUSABLE_REPORT_AGE_MAX: Duration = Duration::from_millis(50);
 
 /// Peers waiting for the next local report.
 #[derive(Clone, Debug)]
-pub(crate) struct LivenessRequests {
+pub(crate) struct PendingLivenessRequests {
     waiting_peers: Vec<NodeId>,
     rate_limit: TokenBucket,
 }
@@ -31,9 +31,12 @@ pub(crate) enum LivenessReply {
     NextReport,
 }
 
-impl LivenessRequests {
+impl PendingLivenessRequests {
     pub fn new(now: Timestamp) -> Self {
-        Self { waiting_peers: Vec::new(), rate_limit: TokenBucket::new(now, REQUEST_BURST, REQUEST_REFILL_INTERVAL) }
+        Self {
+            waiting_peers: Vec::new(),
+            rate_limit: TokenBucket::new(now, REQUEST_BURST_MAX, REQUEST_REFILL_INTERVAL),
+        }
     }
 
     pub fn handle_request(&mut self, cx: &GossipContext, requester: NodeId) -> LivenessReply {

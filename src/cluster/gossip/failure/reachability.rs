@@ -13,7 +13,7 @@ use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
 /// One unreachable peer is pinged every T / 4, clamped to this range, in rotation.
-const PINGS_PER_REPORT_INTERVAL: u32 = 4;
+const RECHECKS_PER_REPORT_INTERVAL: u32 = 4;
 const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
@@ -45,7 +45,7 @@ pub(crate) struct Reachability {
     /// Checks in progress: the time of the next ping and the number remaining.
     active_ping_checks: BTreeMap<NodeId, (Timestamp, u8)>,
     /// Unreachable peers and when each was last pinged.
-    unreachable: BTreeMap<NodeId, Timestamp>,
+    unreachable_peers: BTreeMap<NodeId, Timestamp>,
     /// Peers heard only indirectly, and their deadlines for answering our pings.
     reply_deadlines: BTreeMap<NodeId, Timestamp>,
     next_ping_at: Option<Timestamp>,
@@ -58,7 +58,7 @@ impl Reachability {
             rng,
             unanswered_since: BTreeMap::new(),
             active_ping_checks: BTreeMap::new(),
-            unreachable: BTreeMap::new(),
+            unreachable_peers: BTreeMap::new(),
             reply_deadlines: BTreeMap::new(),
             next_ping_at: None,
             last_silent_peer_scan_at: None,
@@ -66,17 +66,17 @@ impl Reachability {
     }
 
     pub fn is_unreachable(&self, id: NodeId) -> bool {
-        self.unreachable.contains_key(&id)
+        self.unreachable_peers.contains_key(&id)
     }
 
     /// Whether `id` is not answering pings, alive or not.
     pub fn is_unresponsive(&self, id: NodeId) -> bool {
-        self.unreachable.contains_key(&id) || self.unanswered_since.contains_key(&id)
+        self.unreachable_peers.contains_key(&id) || self.unanswered_since.contains_key(&id)
     }
 
     /// Whether no peer is known to be unreachable.
     pub fn are_all_peers_reachable(&self) -> bool {
-        self.unreachable.is_empty()
+        self.unreachable_peers.is_empty()
     }
 
     pub fn deadline(&self) -> Option<Timestamp> {
@@ -95,7 +95,7 @@ impl Reachability {
     /// Drops the state of hosts that are no longer in the table.
     pub fn retain_known_peers(&mut self, is_known: impl Fn(NodeId) -> bool) {
         self.unanswered_since.retain(|id, _| is_known(*id));
-        self.unreachable.retain(|id, _| is_known(*id));
+        self.unreachable_peers.retain(|id, _| is_known(*id));
         self.reply_deadlines.retain(|id, _| is_known(*id));
     }
 
@@ -110,7 +110,7 @@ impl Reachability {
     fn mark_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         self.unanswered_since.remove(&id);
         self.reply_deadlines.remove(&id);
-        self.unreachable.insert(id, now.before(UNREACHABLE_RECHECK_INTERVAL));
+        self.unreachable_peers.insert(id, now.before(UNREACHABLE_RECHECK_INTERVAL));
         self.next_ping_at.get_or_insert(now.after(PING_INTERVAL_MIN));
         out.push(Effect::InvalidateLiveSet);
     }
@@ -126,10 +126,10 @@ impl Reachability {
             *id != cx.local_id
                 && cx.last_heard(*id).is_none_or(|last_heard| cx.now.since(last_heard) > RECENTLY_HEARD_WINDOW)
         };
-        let mut silent: Vec<NodeId> = cx.live_set.responsive_ids.iter().copied().filter(is_silent).collect();
-        self.rng.shuffle(&mut silent);
-        silent.truncate(SILENT_PEERS_PER_SCAN_MAX);
-        for id in silent {
+        let mut silent_peers: Vec<NodeId> = cx.live_set.responsive_ids.iter().copied().filter(is_silent).collect();
+        self.rng.shuffle(&mut silent_peers);
+        silent_peers.truncate(SILENT_PEERS_PER_SCAN_MAX);
+        for id in silent_peers {
             self.start_ping_check(cx.now, id, out);
         }
     }
@@ -141,12 +141,12 @@ impl Reachability {
         let was_ever_heard = cx.last_heard(id).is_some();
         if is_direct_mode && was_ever_heard && !self.is_unresponsive(id) && cx.is_silent_for(id, SILENCE_THRESHOLD_MIN)
         {
-            self.check_peer_hears_us(cx, id, out);
+            self.check_outbound_reachability(cx, id, out);
         }
     }
 
     /// Checks a live peer that may not hear us. If it is unreachable, we need another watcher.
-    pub fn check_peer_hears_us(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
+    pub fn check_outbound_reachability(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
         if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {
             self.start_ping_check(cx.now, id, out);
@@ -166,7 +166,11 @@ impl Reachability {
     /// Handles a datagram from `id`, which need not be a response, and rechecks the path.
     pub fn handle_datagram(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         self.record_peer_alive(cx, id, cx.now, out);
-        if self.unreachable.get(&id).is_some_and(|pinged_at| cx.now.since(*pinged_at) >= UNREACHABLE_RECHECK_INTERVAL) {
+        if self
+            .unreachable_peers
+            .get(&id)
+            .is_some_and(|pinged_at| cx.now.since(*pinged_at) >= UNREACHABLE_RECHECK_INTERVAL)
+        {
             self.ping_unreachable(cx.now, id, out);
         }
     }
@@ -176,7 +180,7 @@ impl Reachability {
         self.active_ping_checks.remove(&id);
         self.unanswered_since.remove(&id);
         self.reply_deadlines.remove(&id);
-        self.unreachable.remove(&id).is_some()
+        self.unreachable_peers.remove(&id).is_some()
     }
 
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
@@ -184,9 +188,9 @@ impl Reachability {
             return;
         }
         self.send_due_check_pings(cx.now, out);
-        let overdue: Vec<NodeId> =
+        let overdue_peers: Vec<NodeId> =
             self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
-        for id in overdue {
+        for id in overdue_peers {
             let pinged_at = self.reply_deadlines.remove(&id).map(|deadline| deadline.before(PING_TIMEOUT));
             // Without a newer record it may have crashed, which its watchers decide.
             if cx.roster.get(id).and_then(Host::newest_record_at) > pinged_at {
@@ -196,11 +200,12 @@ impl Reachability {
         if self.next_ping_at.is_none_or(|deadline| deadline > cx.now) {
             return;
         }
-        let least_recently_pinged = self.unreachable.iter().min_by_key(|(_, pinged_at)| **pinged_at).map(|(id, _)| *id);
+        let least_recently_pinged =
+            self.unreachable_peers.iter().min_by_key(|(_, pinged_at)| **pinged_at).map(|(id, _)| *id);
         if let Some(id) = least_recently_pinged {
             self.ping_unreachable(cx.now, id, out);
         }
-        let delay = (cx.settings.interval / PINGS_PER_REPORT_INTERVAL).clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
+        let delay = (cx.settings.interval / RECHECKS_PER_REPORT_INTERVAL).clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
         self.next_ping_at = least_recently_pinged.map(|_| cx.now.after(delay));
     }
 
@@ -217,7 +222,7 @@ impl Reachability {
     }
 
     fn ping_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
-        self.unreachable.insert(id, now);
+        self.unreachable_peers.insert(id, now);
         self.ping(id, out);
     }
 
@@ -301,8 +306,8 @@ mod tests {
     fn peer_is_unreachable_one_second_after_unanswered_ping() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(1);
-        reachability.check_peer_hears_us(&fixture.context(), id, &mut out);
-        reachability.check_peer_hears_us(&fixture.context(), id, &mut out);
+        reachability.check_outbound_reachability(&fixture.context(), id, &mut out);
+        reachability.check_outbound_reachability(&fixture.context(), id, &mut out);
         assert_eq!(recipients(&out, is_ping), [id], "only one check is started");
         fixture.advance_millis(999);
         fixture.publish_report(1);
@@ -318,7 +323,7 @@ mod tests {
     fn peer_without_new_reports_is_not_marked_unreachable() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(1);
-        reachability.check_peer_hears_us(&fixture.context(), id, &mut out);
+        reachability.check_outbound_reachability(&fixture.context(), id, &mut out);
         for _ in 0..50 {
             fixture.advance_millis(100);
             reachability.tick(&fixture.context(), &mut out);
@@ -330,8 +335,8 @@ mod tests {
     #[test]
     fn unknown_and_local_hosts_get_no_reachability_check() {
         let (fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
-        reachability.check_peer_hears_us(&fixture.context(), NodeId::from_bytes([7; 6]), &mut out);
-        reachability.check_peer_hears_us(&fixture.context(), fixture.id(0), &mut out);
+        reachability.check_outbound_reachability(&fixture.context(), NodeId::from_bytes([7; 6]), &mut out);
+        reachability.check_outbound_reachability(&fixture.context(), fixture.id(0), &mut out);
         assert_eq!((out, reachability.deadline()), (Effects::new(), None));
     }
 
@@ -352,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn unreachable_peer_is_pinged_periodically_and_when_heard() {
+    fn unreachable_peer_is_pinged_periodically_and_on_contact() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
         reachability.record_missing_reply(id, fixture.now);

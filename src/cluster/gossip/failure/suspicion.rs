@@ -21,11 +21,11 @@ const PING_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in direct mode, and
 /// otherwise relays, neighbours and watchers.
-const LAST_HEARD_MAX_INTERVAL_PERCENT: u32 = 125;
+const RECENTLY_HEARD_INTERVAL_PERCENT: u32 = 125;
 const RECENTLY_HEARD_WINDOW_MIN: Duration = Duration::from_secs(5);
 
 /// Rate limit for checks. Suspicions above the limit are accepted unchecked.
-const CHECKS_BURST: u32 = 32;
+const CHECK_BURST_MAX: u32 = 32;
 const CHECKS_REFILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Lifetime of a check. Broadcast and refutation take about a second each.
@@ -38,7 +38,7 @@ const DUPLICATE_SUSPICION_WINDOW: Duration = Duration::from_millis(500);
 const SUSPECTING_HOSTS_MAX: usize = 16;
 
 /// Rate limit for reacting to stale suspicions, which any member can replay.
-const STALE_SUSPICION_BURST: u32 = 4;
+const STALE_SUSPICION_BURST_MAX: u32 = 4;
 const STALE_SUSPICION_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Suspicions under verification.
@@ -82,8 +82,12 @@ impl SuspicionChecks {
     pub fn new(now: Timestamp, rng: SeededRng) -> Self {
         Self {
             checks: BTreeMap::new(),
-            rate_limit: TokenBucket::new(now, CHECKS_BURST, CHECKS_REFILL_INTERVAL),
-            stale_suspicion_rate_limit: TokenBucket::new(now, STALE_SUSPICION_BURST, STALE_SUSPICION_REFILL_INTERVAL),
+            rate_limit: TokenBucket::new(now, CHECK_BURST_MAX, CHECKS_REFILL_INTERVAL),
+            stale_suspicion_rate_limit: TokenBucket::new(
+                now,
+                STALE_SUSPICION_BURST_MAX,
+                STALE_SUSPICION_REFILL_INTERVAL,
+            ),
             rng,
             deadline: None,
         }
@@ -107,7 +111,7 @@ impl SuspicionChecks {
     /// Whether `host` was heard recently enough to be presumed reachable.
     fn was_recently_heard(cx: &GossipContext, host: &Host) -> bool {
         let interval = cx.live_set.expiry(host).interval;
-        let recently_heard_window = (interval * LAST_HEARD_MAX_INTERVAL_PERCENT / 100).max(RECENTLY_HEARD_WINDOW_MIN);
+        let recently_heard_window = (interval * RECENTLY_HEARD_INTERVAL_PERCENT / 100).max(RECENTLY_HEARD_WINDOW_MIN);
         host.last_heard.is_some_and(|last_heard| cx.now.since(last_heard) <= recently_heard_window)
     }
 
@@ -165,7 +169,7 @@ impl SuspicionChecks {
     }
 
     /// Takes a token for renewing a stale suspicion.
-    pub fn allow_suspicion_renewal(&mut self, now: Timestamp) -> bool {
+    pub fn try_take_renewal_token(&mut self, now: Timestamp) -> bool {
         self.stale_suspicion_rate_limit.try_take(now)
     }
 
@@ -182,10 +186,10 @@ impl SuspicionChecks {
             self.deadline = None;
             return;
         }
-        let retention = (cx.live_set.median_interval * LAST_HEARD_MAX_INTERVAL_PERCENT / 100).max(CHECK_LIFETIME);
-        let expired: Vec<NodeId> =
+        let retention = (cx.live_set.median_interval * RECENTLY_HEARD_INTERVAL_PERCENT / 100).max(CHECK_LIFETIME);
+        let expired_ids: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();
-        for id in expired {
+        for id in expired_ids {
             let suspect = cx.roster.get(id).filter(|host| host.has_unrefuted_suspicion());
             let expires_at = suspect.and_then(|host| host.last_heard).map(|last_heard| last_heard.after(retention));
             match expires_at.filter(|expires_at| *expires_at > cx.now).zip(self.checks.get_mut(&id)) {
@@ -194,7 +198,7 @@ impl SuspicionChecks {
                     self.checks.remove(&id);
                     // A live host would have published or been heard again by now. The wait uses the median T, which
                     // the suspect cannot inflate.
-                    out.push(Effect::ExpireContact(id));
+                    out.push(Effect::ClearLastHeard(id));
                 }
             }
         }
@@ -331,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn host_broadcasts_report_that_disproves_its_suspicion() {
+    fn accuser_broadcasts_report_that_refutes_suspicion() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
@@ -345,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn datagram_from_suspect_is_forgotten_unless_it_refutes() {
+    fn contact_with_suspect_expires_without_refutation() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
@@ -355,7 +359,7 @@ mod tests {
         fixture.mark_host_as_heard(2);
         suspicions.handle_datagram(&fixture.context(), id, &mut out);
         let mut elapsed_secs = 0;
-        while !out.contains(&Effect::ExpireContact(id)) {
+        while !out.contains(&Effect::ClearLastHeard(id)) {
             assert!(elapsed_secs < 60, "{out:?}");
             elapsed_secs += 1;
             fixture.advance_millis(1_000);
@@ -384,6 +388,6 @@ mod tests {
             fixture.add_suspicion(id, accuser);
             suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         }
-        assert_eq!(recipients(&out, is_ping).len(), CHECKS_BURST as usize);
+        assert_eq!(recipients(&out, is_ping).len(), CHECK_BURST_MAX as usize);
     }
 }

@@ -30,13 +30,13 @@ const PARTITION_HEAL_SLACK_DIVISOR: u32 = 20;
 pub(crate) struct Discovery {
     seeds: Seeds,
     /// Addresses that recently responded. They get no further hello for [`HELLO_INTERVAL`].
-    hello_reply_times: BTreeMap<SocketAddr, Timestamp>,
+    hello_suppression_times: BTreeMap<SocketAddr, Timestamp>,
     next_hello_at: Timestamp,
-    next_partition_heal_time: Timestamp,
+    next_partition_heal_at: Timestamp,
     partition_heal_round: u64,
     /// When a member was last heard, or the start time if none was.
     last_heard: Timestamp,
-    has_heard_member: bool,
+    has_heard_from_member: bool,
     isolated: bool,
 }
 
@@ -44,12 +44,12 @@ impl Discovery {
     pub fn new(now: Timestamp, interval: Duration) -> Self {
         Self {
             seeds: Seeds::new(now),
-            hello_reply_times: BTreeMap::new(),
+            hello_suppression_times: BTreeMap::new(),
             next_hello_at: now,
-            next_partition_heal_time: now.after(interval),
+            next_partition_heal_at: now.after(interval),
             partition_heal_round: 0,
             last_heard: now,
-            has_heard_member: false,
+            has_heard_from_member: false,
             isolated: false,
         }
     }
@@ -60,12 +60,12 @@ impl Discovery {
 
     /// When a member was last heard.
     pub fn last_heard(&self) -> Option<Timestamp> {
-        self.has_heard_member.then_some(self.last_heard)
+        self.has_heard_from_member.then_some(self.last_heard)
     }
 
     /// From this time, any tick tries to heal partitions.
     pub fn earliest_tick_time(&self) -> Timestamp {
-        self.next_partition_heal_time
+        self.next_partition_heal_at
     }
 
     pub fn deadline(&self, cx: &GossipContext) -> Timestamp {
@@ -76,7 +76,7 @@ impl Discovery {
         } else {
             self.next_hello_at
         };
-        let heal_deadline = self.next_partition_heal_time.after(cx.settings.interval / PARTITION_HEAL_SLACK_DIVISOR);
+        let heal_deadline = self.next_partition_heal_at.after(cx.settings.interval / PARTITION_HEAL_SLACK_DIVISOR);
         self.seeds.deadline().into_iter().fold(heal_deadline.min(hello_deadline), Timestamp::min)
     }
 
@@ -90,7 +90,7 @@ impl Discovery {
             return;
         }
         // The isolation timer starts only once there are seeds to contact.
-        if self.seeds.addresses().is_empty() && !self.has_heard_member {
+        if self.seeds.addresses().is_empty() && !self.has_heard_from_member {
             self.last_heard = now;
         }
         self.next_hello_at = now;
@@ -104,7 +104,7 @@ impl Discovery {
 
     /// Records a datagram from a member. Returns whether this ends isolation.
     pub fn record_heard_from_member(&mut self, now: Timestamp) -> bool {
-        (self.last_heard, self.has_heard_member) = (now, true);
+        (self.last_heard, self.has_heard_from_member) = (now, true);
         std::mem::replace(&mut self.isolated, false)
     }
 
@@ -115,8 +115,8 @@ impl Discovery {
 
     /// Briefly suppresses hellos to a peer that is already syncing with us.
     pub fn suppress_hellos(&mut self, now: Timestamp, address: SocketAddr) {
-        self.hello_reply_times.retain(|_, received_at| now.since(*received_at) < HELLO_INTERVAL);
-        self.hello_reply_times.insert(address, now);
+        self.hello_suppression_times.retain(|_, received_at| now.since(*received_at) < HELLO_INTERVAL);
+        self.hello_suppression_times.insert(address, now);
     }
 
     /// Updates the isolation state. Returns whether isolation has just begun.
@@ -128,8 +128,8 @@ impl Discovery {
             out.push(Effect::LogEvent(Event::Isolated));
             // Peers may be rejecting us because another host used up our counters. Keep the session if we never had
             // peers: the first one may be about to respond to it.
-            if self.has_heard_member {
-                out.push(Effect::SessionAtRisk);
+            if self.has_heard_from_member {
+                out.push(Effect::SessionMayBeExhausted);
             }
         }
         self.isolated = isolated;
@@ -158,8 +158,8 @@ impl Discovery {
                 self.send_hello(cx.now, seed, out);
             }
         }
-        if self.next_partition_heal_time <= cx.now {
-            self.next_partition_heal_time = cx.now.after(rng.jitter(cx.settings.interval, 5));
+        if self.next_partition_heal_at <= cx.now {
+            self.next_partition_heal_at = cx.now.after(rng.jitter(cx.settings.interval, 5));
             self.heal_partitions(cx, rng, absent_hosts, out);
         }
     }
@@ -184,7 +184,11 @@ impl Discovery {
 
     /// Sends a hello unless the address has just responded.
     fn send_hello(&self, now: Timestamp, address: SocketAddr, out: &mut Effects) {
-        if self.hello_reply_times.get(&address).is_none_or(|received_at| now.since(*received_at) >= HELLO_INTERVAL) {
+        if self
+            .hello_suppression_times
+            .get(&address)
+            .is_none_or(|received_at| now.since(*received_at) >= HELLO_INTERVAL)
+        {
             out.push(Effect::SendHello(address));
         }
     }
@@ -286,7 +290,7 @@ mod tests {
         fixture.advance_millis(1);
         discovery.detect_isolation(&fixture.context(), &mut out);
         discovery.detect_isolation(&fixture.context(), &mut out);
-        assert_eq!(out, [Effect::LogEvent(Event::Isolated), Effect::SessionAtRisk]);
+        assert_eq!(out, [Effect::LogEvent(Event::Isolated), Effect::SessionMayBeExhausted]);
         assert!(discovery.is_isolated() && discovery.record_heard_from_member(fixture.now) && !discovery.is_isolated());
     }
 

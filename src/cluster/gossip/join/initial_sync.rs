@@ -57,14 +57,14 @@ struct SyncProgress {
     /// Bitmap of the buckets requested in this round.
     requested_buckets: u64,
     /// Whether this round brought many metadata records.
-    round_brought_many_records: bool,
+    has_received_many_records: bool,
 }
 
 /// What to do when a round is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SyncRoundAction {
     /// Compare digests with a few peers.
-    Compare,
+    CompareDigests,
     /// Stop, because the round limit is reached.
     End,
 }
@@ -76,7 +76,7 @@ impl SyncProgress {
             matching_digests: 0,
             next_round_at: now,
             requested_buckets: 0,
-            round_brought_many_records: false,
+            has_received_many_records: false,
         }
     }
 }
@@ -115,8 +115,8 @@ impl InitialSync {
 
     /// Whether `record_ref` is a metadata record that arrived during the initial sync, as in a cluster-wide start.
     pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
-        let until = if self.is_joining() { cx.now } else { self.ended_at };
-        let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < until) else {
+        let sync_end_time = if self.is_joining() { cx.now } else { self.ended_at };
+        let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {
             return false;
         };
         let first_metadata = host.metadata.as_ref().filter(|metadata| metadata.created_at <= host.session_first_seen());
@@ -147,7 +147,7 @@ impl InitialSync {
     pub fn start_round_if_due(&mut self, cx: &GossipContext) -> Option<SyncRoundAction> {
         let progress = self.progress.as_mut().filter(|progress| progress.next_round_at <= cx.now)?;
         (progress.next_round_at, progress.requested_buckets) = (cx.now.after(ROUND_INTERVAL), 0);
-        if !std::mem::take(&mut progress.round_brought_many_records) {
+        if !std::mem::take(&mut progress.has_received_many_records) {
             // Our metadata may have been lost.
             self.peers_with_our_metadata.clear();
         }
@@ -156,7 +156,7 @@ impl InitialSync {
         }
         let rounds_left = progress.rounds_left.checked_sub(1);
         progress.rounds_left = rounds_left.unwrap_or_default();
-        Some(if rounds_left.is_some() { SyncRoundAction::Compare } else { SyncRoundAction::End })
+        Some(if rounds_left.is_some() { SyncRoundAction::CompareDigests } else { SyncRoundAction::End })
     }
 
     /// Sends our digest to a few peers, favouring recently discovered ones.
@@ -268,7 +268,7 @@ impl InitialSync {
     pub fn expedite_next_round(&mut self, now: Timestamp) {
         let expedited_round_at = now.after(FAST_ROUND_INTERVAL);
         if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next_round_at > expedited_round_at) {
-            (progress.next_round_at, progress.round_brought_many_records) = (expedited_round_at, true);
+            (progress.next_round_at, progress.has_received_many_records) = (expedited_round_at, true);
             progress.rounds_left = (progress.rounds_left + 1).min(ROUNDS_MAX);
         }
     }
@@ -283,7 +283,7 @@ mod tests {
     fn initial_sync_ends_after_twenty_rounds() {
         let mut fixture = Fixture::new(3);
         let (start, mut initial_sync, mut rounds) = (fixture.now, InitialSync::new(fixture.now), Vec::new());
-        while rounds.last().is_none_or(|(_, action)| *action == SyncRoundAction::Compare) {
+        while rounds.last().is_none_or(|(_, action)| *action == SyncRoundAction::CompareDigests) {
             fixture.now = initial_sync.deadline().unwrap();
             rounds.extend(
                 initial_sync
@@ -305,7 +305,7 @@ mod tests {
         let two_hosts = Fixture::new(2);
         assert_eq!(
             initial_sync.start_round_if_due(&GossipContext { now: fixture.now, ..two_hosts.context() }),
-            Some(SyncRoundAction::Compare)
+            Some(SyncRoundAction::CompareDigests)
         );
     }
 
@@ -326,7 +326,7 @@ mod tests {
         let mut fixture = Fixture::new(3);
         let mut initial_sync = InitialSync::new(fixture.now);
         for _ in 0..100 {
-            assert_eq!(initial_sync.start_round_if_due(&fixture.context()), Some(SyncRoundAction::Compare));
+            assert_eq!(initial_sync.start_round_if_due(&fixture.context()), Some(SyncRoundAction::CompareDigests));
             initial_sync.expedite_next_round(fixture.now);
             assert_eq!(initial_sync.deadline(), Some(fixture.now.after(Duration::from_millis(100))));
             fixture.advance_millis(100);

@@ -112,14 +112,15 @@ impl Reconnector {
         if self.deadline.is_none_or(|deadline| deadline > cx.now) {
             return;
         }
-        let overdue = self.absent_hosts.iter().filter(|(_, absent)| absent.next_retry_at <= cx.now);
-        let mut overdue: Vec<(SocketAddr, AbsentHost)> = overdue.map(|(address, absent)| (*address, *absent)).collect();
+        let overdue_hosts = self.absent_hosts.iter().filter(|(_, absent)| absent.next_retry_at <= cx.now);
+        let mut overdue_hosts: Vec<(SocketAddr, AbsentHost)> =
+            overdue_hosts.map(|(address, absent)| (*address, *absent)).collect();
         // Most overdue first, so that the rate limit starves no host.
-        overdue.sort_unstable_by_key(|(address, absent)| (absent.next_retry_at, *address));
+        overdue_hosts.sort_unstable_by_key(|(address, absent)| (absent.next_retry_at, *address));
         let mut resume_at = None;
-        for (address, absent) in overdue {
-            let absence = cx.now.since(absent.absent_since);
-            let delay = RETRY_INTERVAL.max(absence / ABSENCE_TO_RETRY_DELAY_RATIO);
+        for (address, absent) in overdue_hosts {
+            let absence_duration = cx.now.since(absent.absent_since);
+            let delay = RETRY_INTERVAL.max(absence_duration / ABSENCE_TO_RETRY_DELAY_RATIO);
             let next_retry_at = match position_among_retrying_peers(cx, absent) {
                 // The second peer runs half a period behind the first.
                 Some(1) if !absent.is_first_retry_staggered => cx.now.after(delay / 2),
@@ -157,12 +158,12 @@ impl Reconnector {
 /// remember it.
 fn position_among_retrying_peers(cx: &GossipContext, absent: AbsentHost) -> Option<usize> {
     let ring = &cx.live_set.responsive_ids;
-    let first = ring.partition_point(|id| *id < absent.id);
-    let successors = ring[first..].iter().chain(&ring[..first]).copied();
-    let knew_host = |id: &NodeId| {
+    let first_successor_index = ring.partition_point(|id| *id < absent.id);
+    let successors = ring[first_successor_index..].iter().chain(&ring[..first_successor_index]).copied();
+    let joined_before_absence = |id: &NodeId| {
         *id == cx.local_id || cx.roster.get(*id).is_some_and(|host| host.session_first_seen() <= absent.absent_since)
     };
-    successors.filter(knew_host).take(RETRYING_PEERS_PER_ABSENT_HOST).position(|id| id == cx.local_id)
+    successors.filter(joined_before_absence).take(RETRYING_PEERS_PER_ABSENT_HOST).position(|id| id == cx.local_id)
 }
 
 #[cfg(test)]
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn only_two_peers_send_alternating_hellos_to_absent_host() {
+    fn two_ring_successors_alternate_hellos_to_absent_host() {
         assert_eq!(collect_hello_times(Fixture::new(6), 5, 3), [0, 900, 1_800, 2_700]);
         assert_eq!(collect_hello_times(Fixture::new(6), 4, 3), [450, 1_350, 2_250]);
         assert_eq!(collect_hello_times(Fixture::new(6), 3, 30), []);

@@ -102,25 +102,19 @@ impl NodeComponents {
             self.digest_sync.deadline(),
             self.discovery.deadline(cx),
         ];
-        let infrequent_deadlines = [
+        let optional_deadlines = [
             self.diagnostics.deadline(),
             self.reconnector.deadline(),
             self.suspicions.deadline(),
             self.reachability.deadline(),
             self.address_validator.deadline(),
-        ];
-        let occasional_deadlines = [
             self.initial_sync.deadline(),
             self.outbox.deadline(),
             self.relay.deadline(),
             self.indirect_probes.deadline(),
             self.host_verifier.deadline(),
         ];
-        periodic_deadlines
-            .into_iter()
-            .chain(occasional_deadlines.into_iter().chain(infrequent_deadlines).flatten())
-            .min()
-            .unwrap_or_default()
+        periodic_deadlines.into_iter().chain(optional_deadlines.into_iter().flatten()).min().unwrap_or_default()
     }
 
     /// Builds the components' view of the node.
@@ -187,7 +181,7 @@ impl Node {
                 self.with_broadcast_sender(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout))
             }
             Effect::LogEvent(event) => self.out.push(NodeOutput::Event(event)),
-            Effect::SessionAtRisk => self
+            Effect::SessionMayBeExhausted => self
                 .with_components(now, |components, cx, out| components.local_host.replace_session_if_keyless(cx, out)),
             Effect::ReplaceSession => {
                 self.with_components(now, |components, cx, out| components.local_host.replace_session(cx, out))
@@ -198,14 +192,15 @@ impl Node {
             Effect::CheckReachability(id) => self
                 .with_components(now, |components, cx, out| components.reachability.start_ping_check(cx.now, id, out)),
             Effect::MarkAlive(id) => self.record_host_alive(now, id, now),
-            Effect::ExpireContact(id) => self.forget_datagrams_since_suspicion(id),
-            Effect::PeerMayNotHearUs(id) => self
-                .with_components(now, |components, cx, out| components.reachability.check_peer_hears_us(cx, id, out)),
+            Effect::ClearLastHeard(id) => self.discard_contact_since_suspicion(id),
+            Effect::CheckOutboundReachability(id) => self.with_components(now, |components, cx, out| {
+                components.reachability.check_outbound_reachability(cx, id, out)
+            }),
             Effect::TakeSample => self.out.push(NodeOutput::TakeSample),
             Effect::GenerateSession => self.out.push(NodeOutput::GenerateSession),
-            Effect::StoreLocal(record) => self.store_local_record(now, record),
+            Effect::StoreLocalRecord(record) => self.store_local_record(now, record),
             Effect::BroadcastRoutineReport => self.with_broadcast_sender(now, Relay::send_report_to_relays),
-            Effect::BroadcastLocal(kind) => self.broadcast_local_record(now, kind),
+            Effect::BroadcastLocalRecord(kind) => self.broadcast_local_record(now, kind),
             Effect::BroadcastRefutation => {
                 let id = self.components.local_host.id();
                 let report = self.roster.get(id).and_then(|host| host.report.as_ref());

@@ -11,7 +11,7 @@ use crate::cluster::gossip::NodeOutput;
 use crate::cluster::gossip::broadcast::relay::RecordRef;
 use crate::cluster::gossip::repair::reports::METADATA_REQUEST_IDS_MAX;
 use crate::cluster::gossip::state::roster::MergeResult;
-use crate::cluster::gossip::validate::address::{AddressValidator, ReleasedMetadata, echo_metadata_if_neighbour};
+use crate::cluster::gossip::validate::address::{AddressValidator, ValidatedMetadata, echo_metadata_if_neighbour};
 use crate::cluster::gossip::validate::admission::{AdmissionDecision, check_admission};
 use crate::cluster::gossip::validate::signatures::{Authenticity, RecordSource};
 
@@ -39,10 +39,10 @@ impl Node {
         let confirming_peer = self.confirming_peer_address(sender);
         // A live host can have an old metadata record, so its youngest record decides admission. Metadata records are
         // merged first so that reports can be verified against them.
-        let mut youngest_ages: BTreeMap<NodeId, Age> = BTreeMap::new();
+        let mut min_age_by_host: BTreeMap<NodeId, Age> = BTreeMap::new();
         for record in &records {
-            let youngest = youngest_ages.entry(record.value.id()).or_insert(record.age);
-            *youngest = (*youngest).min(record.age);
+            let min_age = min_age_by_host.entry(record.value.id()).or_insert(record.age);
+            *min_age = (*min_age).min(record.age);
         }
         records.sort_by_key(|record| !matches!(record.value, Record::Card(_)));
         for Aged { age, mut value } in records {
@@ -54,11 +54,11 @@ impl Node {
                 });
                 continue;
             }
-            let youngest_age = youngest_ages.get(&id).copied().unwrap_or(age);
-            let alive_at = now.before(queue_delay).before(youngest_age.as_duration());
+            let min_record_age = min_age_by_host.get(&id).copied().unwrap_or(age);
+            let last_alive_at = now.before(queue_delay).before(min_record_age.as_duration());
             match check_admission(
                 &self.context(now),
-                alive_at,
+                last_alive_at,
                 sender,
                 &value,
                 self.components.digest_sync.is_rejected(id, now),
@@ -75,7 +75,7 @@ impl Node {
                 components.record_verifier.verify_record(cx, source, created_at, &mut value)
             }) {
                 Authenticity::Genuine { forger } => self.out.extend(forger.map(NodeOutput::ReportForgery)),
-                Authenticity::Restored { forger } => {
+                Authenticity::ReplacesForgery { forger } => {
                     self.out.push(NodeOutput::ReportForgery(forger));
                     self.roster.get_mut(id).into_iter().for_each(|host| host.report = None);
                 }
@@ -108,7 +108,7 @@ impl Node {
                 }
             }
             let record_ref = RecordRef::from_record(&value);
-            let is_origin = match &value {
+            let is_from_origin = match &value {
                 Record::Suspicion(suspicion) => origin == Some(suspicion.by),
                 Record::Report(_) | Record::Card(_) | Record::Departure(_) | Record::Unknown(_) => origin == Some(id),
             };
@@ -125,7 +125,7 @@ impl Node {
                     )
                 }) {
                     // Relayed items are resolved at send time, after the validation.
-                    outcome.records_to_relay.extend(is_origin.then_some(record_ref));
+                    outcome.records_to_relay.extend(is_from_origin.then_some(record_ref));
                     continue;
                 }
                 if !has_metadata && !self.make_room_for_host(now, metadata) {
@@ -143,7 +143,7 @@ impl Node {
             let active_suspicion = self.roster.suspected_by(id);
             let incarnation = value.version().incarnation;
             let advertised_session = if let Record::Card(metadata) = &value { Some(metadata.session) } else { None };
-            let merged = self.roster.merge(now, created_at, value);
+            let merge_result = self.roster.merge(now, created_at, value);
             if !self.roster.is_verified(id) && !is_suspicion {
                 let is_new_session = self.roster.session_of(id) != session;
                 // A metadata record with another session does not corroborate the stored one.
@@ -160,22 +160,22 @@ impl Node {
                     confirming_peer,
                 );
             }
-            match merged {
+            match merge_result {
                 MergeResult::New => {
                     self.handle_new_record(now, &record_ref, active_suspicion, &mut outcome);
                     if self.roster.session_of(id) != session {
                         self.handle_session_change(now, id);
                     }
-                    if record_ref.is_metadata() && has_metadata && !is_origin {
+                    if record_ref.is_metadata() && has_metadata && !is_from_origin {
                         self.with_components(now, |_, cx, out| echo_metadata_if_neighbour(cx, id, out));
                     }
                 }
                 MergeResult::AlreadyKnown => {}
                 // The origin must supersede the stored version, including an equal one from a duplicate host.
-                MergeResult::Outdated(stored_version) if is_origin => {
+                MergeResult::Outdated(stored_version) if is_from_origin => {
                     self.notify_origin_of_stale_record(now, sender, &record_ref, stored_version)
                 }
-                MergeResult::Conflicting(stored_version) if is_origin => {
+                MergeResult::Conflicting(stored_version) if is_from_origin => {
                     self.notify_origin_of_stale_record(
                         now,
                         sender,
@@ -190,12 +190,12 @@ impl Node {
                 && origin.is_some()
                 && active_suspicion == origin
                 && self.roster.active_suspicion(id).is_none();
-            if (is_origin || is_retraction) && !matches!(merged, MergeResult::Outdated(_)) {
+            if (is_from_origin || is_retraction) && !matches!(merge_result, MergeResult::Outdated(_)) {
                 outcome.records_to_relay.push(record_ref);
             }
             if is_suspicion {
                 self.handle_received_suspicion(now, id);
-            } else if merged == MergeResult::New {
+            } else if merge_result == MergeResult::New {
                 // The report may have been withheld. It must not make every watcher classify the suspect as merely
                 // unreachable.
                 if active_suspicion.is_none_or(|accuser| accuser == self.components.local_host.id()) {
@@ -207,7 +207,7 @@ impl Node {
                 self.reassess_suspicion(now, id);
             }
             if is_report
-                && merged == MergeResult::New
+                && merge_result == MergeResult::New
                 && missing_metadata.len() < METADATA_REQUEST_IDS_MAX
                 && self.with_components(now, |components, cx, _| components.report_repair.try_request_metadata(cx, id))
             {
@@ -234,14 +234,16 @@ impl Node {
     }
 
     /// Merges a metadata record released by address validation as if its owner had sent it.
-    pub(super) fn merge_validated_metadata(&mut self, now: Timestamp, released: ReleasedMetadata) {
-        let ReleasedMetadata { address, metadata, report, confirming_peers: vouchers } = released;
+    pub(super) fn merge_validated_metadata(&mut self, now: Timestamp, validated_metadata: ValidatedMetadata) {
+        let ValidatedMetadata { address, metadata, report, confirming_peers: peer_addresses } = validated_metadata;
         let (id, session) = (metadata.record.id, metadata.record.session);
         let mut records = vec![Aged::new(now, metadata.created_at, Record::Card(metadata.record))];
         records.extend(report.map(|report| Aged::new(now, report.created_at, Record::Report(report.record))));
         self.merge_records(now, &Sender { address, session, member: None }, Duration::ZERO, records);
         if self.roster.session_of(id) == Some(session) {
-            vouchers.into_iter().for_each(|confirming_peer| self.record_peer_confirmation(now, id, confirming_peer));
+            peer_addresses
+                .into_iter()
+                .for_each(|confirming_peer| self.record_peer_confirmation(now, id, confirming_peer));
         }
     }
 
@@ -287,8 +289,8 @@ impl Node {
     /// is full.
     fn make_room_for_host(&mut self, now: Timestamp, metadata: &HostMetadata) -> bool {
         let address = metadata.endpoint.socket();
-        let others: Vec<NodeId> = self.context(now).other_hosts_at(address, metadata.id).collect();
-        others.into_iter().for_each(|other| self.evict_host(now, other));
+        let hosts_at_same_socket: Vec<NodeId> = self.context(now).other_hosts_at(address, metadata.id).collect();
+        hosts_at_same_socket.into_iter().for_each(|other| self.evict_host(now, other));
         let is_known = self.roster.get(metadata.id).is_some();
         let is_address_full = self.roster.is_address_at_host_limit(address.ip());
         if is_address_full || !is_known && self.roster.len() >= self.settings.hosts_max {

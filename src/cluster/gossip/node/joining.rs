@@ -25,7 +25,7 @@ impl Node {
             components.discovery.tick(cx, &mut components.rng, &components.reconnector, out);
         });
         match self.with_components(now, |components, cx, _| components.initial_sync.start_round_if_due(cx)) {
-            Some(SyncRoundAction::Compare) => {
+            Some(SyncRoundAction::CompareDigests) => {
                 self.with_components(now, |components, cx, out| {
                     components.local_host.align_incarnation_with_peers(cx, out)
                 });
@@ -101,7 +101,7 @@ impl Node {
     fn end_initial_sync(&mut self, now: Timestamp) {
         self.components.initial_sync.finish(now);
         self.refresh_live_set(now);
-        self.apply_effect(now, Effect::BroadcastLocal(RecordKind::Card));
+        self.apply_effect(now, Effect::BroadcastLocalRecord(RecordKind::Card));
     }
 
     /// Handles the response to our hello.

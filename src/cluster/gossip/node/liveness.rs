@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Discards contact made since the suspicion, so that the suspect must be heard again.
-    pub(super) fn forget_datagrams_since_suspicion(&mut self, id: NodeId) {
+    pub(super) fn discard_contact_since_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
         if host.last_heard > raised_at {
@@ -88,7 +88,7 @@ impl Node {
         let is_one_way_link_notice =
             probe_request.silence == Age::default() && requester != Destination::Member(probe_request.suspect);
         if is_one_way_link_notice {
-            self.apply_effect(now, Effect::PeerMayNotHearUs(probe_request.suspect));
+            self.apply_effect(now, Effect::CheckOutboundReachability(probe_request.suspect));
             if let Destination::Member(requester) = requester {
                 self.with_components(now, |components, cx, out| {
                     components.local_host.handle_liveness_request(cx, requester, out)
@@ -129,7 +129,7 @@ impl Node {
 
     /// Reassesses a suspicion after a newer record of `id`, which may refute or predate it.
     pub(super) fn reassess_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        if should_reissue_suspicion(&self.context(now), id) && self.components.suspicions.allow_suspicion_renewal(now) {
+        if should_reissue_suspicion(&self.context(now), id) && self.components.suspicions.try_take_renewal_token(now) {
             self.broadcast_suspicion(now, id);
         }
         self.with_components(now, |components, cx, out| {

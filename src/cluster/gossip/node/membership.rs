@@ -30,7 +30,7 @@ impl Node {
             self.remove_host_and_session(id);
         }
         self.out.extend(changes.events.into_iter().map(NodeOutput::Event));
-        for (id, is_absent) in changes.absence_changes {
+        for (id, is_absent) in changes.absent_or_returned_hosts {
             let Some(address) = self.roster.socket_of(id) else { continue };
             // Retry absent hosts until they return.
             if is_absent {
@@ -68,7 +68,7 @@ impl Node {
     /// Removes the hosts that `valid_ips` no longer allows.
     pub(super) fn remove_disallowed_hosts(&mut self) {
         let is_disallowed = |address| !self.settings.allowed_networks.accepts(address);
-        let disallowed: Vec<NodeId> = self
+        let disallowed_ids: Vec<NodeId> = self
             .roster
             .iter()
             .filter(|(id, _)| *id != self.components.local_host.id())
@@ -77,7 +77,7 @@ impl Node {
             })
             .map(|(id, _)| id)
             .collect();
-        for id in disallowed {
+        for id in disallowed_ids {
             self.remove_host_and_session(id);
         }
         self.live_set.invalidate();

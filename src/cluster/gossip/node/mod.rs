@@ -102,7 +102,7 @@ impl Node {
                 self.handle_hello_reply(now, address, session);
             }
             NodeInput::PortUnreachable { address } => self.handle_port_unreachable(now, address),
-            NodeInput::StrayDatagram { source: from } => {
+            NodeInput::UndecryptableDatagram { source: from } => {
                 self.with_components(now, |components, cx, out| {
                     components.reconnector.handle_unknown_sender(cx, from, out)
                 });
@@ -165,15 +165,15 @@ impl Node {
         if self.components.earliest_tick_time() <= now {
             return now;
         }
-        let other_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
-        if self.components.failure_detector.deadline().is_some_and(|deadline| deadline < other_deadline) {
+        let non_heartbeat_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
+        if self.components.failure_detector.deadline().is_some_and(|deadline| deadline < non_heartbeat_deadline) {
             self.with_components(now, |components, cx, _| components.failure_detector.postpone_deadline(cx));
         }
         // A deadline in the past would make the next step look like a stall.
         self.components
             .failure_detector
             .deadline()
-            .map_or(other_deadline, |deadline| deadline.min(other_deadline))
+            .map_or(non_heartbeat_deadline, |deadline| deadline.min(non_heartbeat_deadline))
             .max(now)
     }
 
@@ -255,8 +255,8 @@ impl Node {
             }
             Message::Look { known } => {
                 // Only a request for our report alone is a complaint about the relay.
-                let signals_missed_delivery = matches!(&known[..], [known] if known.id == self.id());
-                if let Some(requester) = sender.member.filter(|_| signals_missed_delivery) {
+                let is_missed_delivery_notice = matches!(&known[..], [known] if known.id == self.id());
+                if let Some(requester) = sender.member.filter(|_| is_missed_delivery_notice) {
                     self.with_components(now, |components, cx, _| {
                         components.relay_selector.record_missed_delivery(cx, requester)
                     });

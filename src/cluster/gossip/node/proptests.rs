@@ -206,7 +206,7 @@ proptest! {
     }
 
     #[test]
-    fn record_version_rises_only_with_hosts_own_records(
+    fn stored_version_never_exceeds_highest_published_version(
         inputs in prop::collection::vec((0u8..4, records(4)), 1..30),
     ) {
         let mut harness = NodeHarness::new(HOSTS_MAX);

@@ -50,8 +50,8 @@ impl Node {
     #[must_use]
     pub fn host_table_rows(&self, now: Timestamp, previous_rows: &[Arc<Row>]) -> Vec<Arc<Row>> {
         let (cx, mut previous_rows) = (self.context(now), previous_rows.iter().peekable());
-        let verified = self.roster.iter().filter(|(_, host)| host.is_verified());
-        let host_table_rows = verified.filter_map(|(id, host)| {
+        let verified_hosts = self.roster.iter().filter(|(_, host)| host.is_verified());
+        let host_table_rows = verified_hosts.filter_map(|(id, host)| {
             let row = self.host_table_row(&cx, id, host)?;
             while previous_rows.next_if(|old| old.card.id < id).is_some() {}
             Some(previous_rows.next_if(|old| ***old == row).map_or_else(|| Arc::new(row), Arc::clone))
@@ -147,11 +147,11 @@ impl Node {
     #[must_use]
     pub fn summary(&self, now: Timestamp) -> MembershipSummary {
         let preferred_key_id = self.components.local_host.preferred_key_id();
-        let lacks_key = |id: &&NodeId| {
+        let lacks_preferred_key = |id: &&NodeId| {
             let metadata = self.roster.get(**id).and_then(|host| host.metadata.as_ref());
             metadata.is_some_and(|stored| preferred_key_id.is_some_and(|key| !stored.record.key_ids.contains(&key)))
         };
-        let members_without_key = self.live_set.live_ids.iter().filter(lacks_key).count();
+        let members_without_key = self.live_set.live_ids.iter().filter(lacks_preferred_key).count();
         MembershipSummary {
             hosts: self.live_set.counts,
             last_heard: self.components.discovery.last_heard().map(|last_heard| now.since(last_heard)),

@@ -52,8 +52,13 @@ impl Node {
     }
 
     /// Treats matching buckets as vouching for their metadata records.
-    pub(super) fn confirm_hosts_in_equal_buckets(&mut self, now: Timestamp, sender: &Sender, differing: &[usize]) {
-        self.confirm_hosts_known_to_sender(now, sender, |id, _| !is_in_buckets(id, differing));
+    pub(super) fn confirm_hosts_in_equal_buckets(
+        &mut self,
+        now: Timestamp,
+        sender: &Sender,
+        differing_buckets: &[usize],
+    ) {
+        self.confirm_hosts_known_to_sender(now, sender, |id, _| !is_in_buckets(id, differing_buckets));
     }
 
     fn confirm_hosts_known_to_sender(

@@ -132,12 +132,16 @@ fn bucket_range(bucket: usize) -> (NodeId, NodeId) {
 /// nothing from a collision that it could not do otherwise.
 fn metadata_digest(id: NodeId, (version, session): (Version, u64)) -> u64 {
     // The finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).
-    let mix = |number: u64| {
+    let splitmix64_finalise = |number: u64| {
         let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         number ^ (number >> 31)
     };
-    mix(mix(mix(mix(id.as_u64()) ^ version.incarnation) ^ u64::from(version.sequence)) ^ session)
+    splitmix64_finalise(
+        splitmix64_finalise(
+            splitmix64_finalise(splitmix64_finalise(id.as_u64()) ^ version.incarnation) ^ u64::from(version.sequence),
+        ) ^ session,
+    )
 }
 
 /// Whether `id` is in one of these buckets.
@@ -188,8 +192,8 @@ pub(crate) fn differing_buckets(cx: &GossipContext, hashes: &[u32]) -> Vec<usize
 
 /// Excludes buckets that differ only by our unverified hosts, since the peer has nothing new in them.
 pub(crate) fn buckets_with_new_records(cx: &GossipContext, hashes: &[u32], differing: Vec<usize>) -> Vec<usize> {
-    let mismatched = differing_buckets_in_scope(cx, DigestScope::VerifiedAndRequester(None), hashes);
-    differing.into_iter().filter(|bucket| mismatched.contains(bucket)).collect()
+    let differing_verified_buckets = differing_buckets_in_scope(cx, DigestScope::VerifiedAndRequester(None), hashes);
+    differing.into_iter().filter(|bucket| differing_verified_buckets.contains(bucket)).collect()
 }
 
 fn differing_buckets_in_scope(cx: &GossipContext, scope: DigestScope, hashes: &[u32]) -> Vec<usize> {
@@ -283,7 +287,7 @@ impl DigestSync {
         let delay = if cx.now < self.fast_sync_until { delay / FAST_SYNC_SPEEDUP } else { delay };
         self.deadline = cx.now.after(rng.jitter(delay, 5));
         self.rejected_hosts.retain(|_, until| *until > cx.now);
-        if cx.is_joining || cx.settings.is_disabled(ProtocolMechanism::Comparisons) {
+        if cx.is_joining || cx.settings.is_disabled(ProtocolMechanism::PeriodicDigestSync) {
             return;
         }
         for _ in 0..SKIPPED_PEERS_MAX {
@@ -326,9 +330,9 @@ impl DigestSync {
             if let Some((start, end, known)) = &mut pending_range
                 && (!cx.is_joining || contacts::in_same_group(cx, *start, from))
             {
-                let merged = self.known_versions_in(cx, *start, to);
-                if merged.len() <= Message::REQUESTED_HOSTS_MAX {
-                    (*end, *known) = (to, merged);
+                let merged_versions = self.known_versions_in(cx, *start, to);
+                if merged_versions.len() <= Message::REQUESTED_HOSTS_MAX {
+                    (*end, *known) = (to, merged_versions);
                     continue;
                 }
             }
@@ -375,7 +379,7 @@ impl DigestSync {
         let max_count = size.max_records();
         let requester_versions: BTreeMap<NodeId, Version> =
             known.iter().map(|known| (known.id, known.version)).collect();
-        let mut missing = Vec::new();
+        let mut ids_to_send = Vec::new();
         let mut departures_and_suspicions = Vec::new();
         for (id, host) in cx.roster.range(from, to) {
             let requester_version = requester_versions.get(&id).copied().unwrap_or_default();
@@ -388,10 +392,10 @@ impl DigestSync {
                 && host.is_verified()
                 && Some(id) != member
             {
-                missing.push(id);
+                ids_to_send.push(id);
             }
         }
-        let newer_at_requester: Vec<NodeId> = known
+        let outdated_ids: Vec<NodeId> = known
             .iter()
             .filter(|known| known.version != Version::MAX && known.id != cx.local_id)
             .filter(|known| cx.roster.get(known.id).is_none_or(|host| host.metadata_version() < known.version))
@@ -401,18 +405,18 @@ impl DigestSync {
             .map(|known| known.id)
             .take(FULL_RESPONSE_RECORDS)
             .collect();
-        if !newer_at_requester.is_empty() {
-            out.push(Effect::Send(requester, Message::WantCards { ids: newer_at_requester }));
+        if !outdated_ids.is_empty() {
+            out.push(Effect::Send(requester, Message::WantCards { ids: outdated_ids }));
         }
-        if missing.len() > max_count {
-            rng.shuffle(&mut missing);
-            missing.truncate(max_count);
+        if ids_to_send.len() > max_count {
+            rng.shuffle(&mut ids_to_send);
+            ids_to_send.truncate(max_count);
             // The requester needs our metadata to continue after a partial response.
-            if !requester_versions.contains_key(&cx.local_id) && !missing.contains(&cx.local_id) {
-                missing[0] = cx.local_id;
+            if !requester_versions.contains_key(&cx.local_id) && !ids_to_send.contains(&cx.local_id) {
+                ids_to_send[0] = cx.local_id;
             }
         }
-        let mut records = cx.roster.metadata_and_reports(cx.now, missing);
+        let mut records = cx.roster.metadata_and_reports(cx.now, ids_to_send);
         records.extend(departures_and_suspicions);
         out.extend(size.build_response(requester, records));
     }

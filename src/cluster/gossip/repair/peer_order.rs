@@ -22,9 +22,9 @@ impl PeerOrder {
         if self.order.len() + 1 >= live_ids.len() {
             return;
         }
-        let mut known = self.order.clone();
-        known.sort_unstable();
-        for id in live_ids.iter().filter(|id| **id != local_id && known.binary_search(id).is_err()) {
+        let mut sorted_ids = self.order.clone();
+        sorted_ids.sort_unstable();
+        for id in live_ids.iter().filter(|id| **id != local_id && sorted_ids.binary_search(id).is_err()) {
             self.order.push(*id);
             let (last, index) = (self.order.len() - 1, rng.below(self.order.len()));
             self.order.swap(last, index);

@@ -26,7 +26,7 @@ const SCANS_PER_INTERVAL: u32 = 12;
 const OVERDUE_PERCENT_OF_INTERVAL: u32 = 135;
 
 /// Maximum percentage of hosts per request, so that one peer does not send the whole table after an outage.
-const HOSTS_PER_REQUEST_PERCENT_MAX: usize = 40;
+const REQUESTED_HOSTS_PERCENT_MAX: usize = 40;
 
 /// Exponential backoff for metadata requests. Responses can be lost, but a constantly changing metadata record must not
 /// cause constant requests.
@@ -138,13 +138,16 @@ impl ReportRepair {
         if next_overdue_at > cx.now {
             return;
         }
-        let mut overdue =
-            if cx.settings.is_disabled(ProtocolMechanism::Looks) { Vec::new() } else { overdue_reports(cx, rng) };
+        let mut overdue = if cx.settings.is_disabled(ProtocolMechanism::OverdueReportRequests) {
+            Vec::new()
+        } else {
+            overdue_reports(cx, rng)
+        };
         let missing_metadata = self.hosts_without_metadata(cx);
         if overdue.is_empty() && missing_metadata.is_empty() {
             return;
         }
-        if let Some(owner) = self.take_host_to_ask_directly(cx, &mut overdue, peer_selector) {
+        if let Some(owner) = self.take_repeatedly_missed_host(cx, &mut overdue, peer_selector) {
             let to = Destination::Member(owner.id);
             out.push(Effect::Send(to, Message::Look { known: vec![owner] }));
         }
@@ -158,7 +161,7 @@ impl ReportRepair {
     }
 
     /// Removes from `overdue` one host whose reports are repeatedly missed, to be asked directly.
-    fn take_host_to_ask_directly(
+    fn take_repeatedly_missed_host(
         &mut self,
         cx: &GossipContext,
         overdue: &mut Vec<KnownVersion>,
@@ -199,24 +202,24 @@ impl ReportRepair {
 }
 
 /// The age at which the report of `host` is overdue.
-fn overdue_report_age(cx: &GossipContext, host: &Host) -> Duration {
+fn overdue_age_threshold(cx: &GossipContext, host: &Host) -> Duration {
     cx.live_set.expiry(host).interval * OVERDUE_PERCENT_OF_INTERVAL / 100
 }
 
 /// The earliest time at which there can be something to request if nothing arrives, at most T from now.
 fn next_overdue_at(cx: &GossipContext) -> Timestamp {
-    let mut earliest = cx.now.after(cx.settings.interval);
+    let mut earliest_overdue_at = cx.now.after(cx.settings.interval);
     for (id, host) in cx.roster.iter().filter(|(id, _)| *id != cx.local_id) {
         let overdue_at =
-            host.report.as_ref().map_or(cx.now, |stored| stored.created_at.after(overdue_report_age(cx, host)));
-        if overdue_at < earliest && cx.live_set.is_live(id) {
-            earliest = overdue_at;
+            host.report.as_ref().map_or(cx.now, |stored| stored.created_at.after(overdue_age_threshold(cx, host)));
+        if overdue_at < earliest_overdue_at && cx.live_set.is_live(id) {
+            earliest_overdue_at = overdue_at;
         }
-        if earliest <= cx.now || !host.has_current_metadata() {
+        if earliest_overdue_at <= cx.now || !host.has_current_metadata() {
             return cx.now;
         }
     }
-    earliest
+    earliest_overdue_at
 }
 
 /// Live, unsuspected hosts with overdue reports; a random subset if there are too many.
@@ -224,12 +227,12 @@ fn overdue_reports(cx: &GossipContext, rng: &mut SeededRng) -> Vec<KnownVersion>
     let mut overdue = Vec::new();
     for (id, host) in cx.roster.iter() {
         let is_overdue =
-            host.report.as_ref().is_none_or(|stored| cx.now.since(stored.created_at) > overdue_report_age(cx, host));
+            host.report.as_ref().is_none_or(|stored| cx.now.since(stored.created_at) > overdue_age_threshold(cx, host));
         if is_overdue && id != cx.local_id && cx.live_set.is_live(id) && !host.is_suspected() {
             overdue.push(KnownVersion { id, version: host.version() });
         }
     }
-    let max_count = (cx.live_set.live_ids.len() * HOSTS_PER_REQUEST_PERCENT_MAX / 100).max(1);
+    let max_count = (cx.live_set.live_ids.len() * REQUESTED_HOSTS_PERCENT_MAX / 100).max(1);
     if overdue.len() > max_count {
         rng.shuffle(&mut overdue);
         overdue.truncate(max_count);

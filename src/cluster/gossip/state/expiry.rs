@@ -4,12 +4,12 @@ use std::time::Duration;
 
 /// Age thresholds for one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Expiry {
+pub(crate) struct ExpiryThresholds {
     /// The larger of the host's interval and the median of all live hosts.
     pub interval: Duration,
 }
 
-impl Expiry {
+impl ExpiryThresholds {
     /// Fresh up to this age.
     pub fn max_fresh_age(self) -> Duration {
         (self.interval * 2).max(Duration::from_secs(1))
@@ -22,7 +22,7 @@ impl Expiry {
 
     /// Maximum record age for adding a host. It is half the removal age, so that a sync cannot revive a host that peers
     /// are about to drop.
-    pub fn max_age_of_new_host_record(self) -> Duration {
+    pub fn max_admission_age(self) -> Duration {
         self.removal_age() / 2
     }
 

@@ -19,7 +19,7 @@ pub(crate) fn choose_prefix_bits(live_ids: &[NodeId]) -> u8 {
     let mut prefix_bits = prefix_bits_for_host_count(live_ids.len());
     while prefix_bits > 0
         && prefix_bits < DIRECT_MODE_PREFIX_BITS
-        && !all_groups_have_size(live_ids, prefix_bits, GROUP_SIZE_MIN)
+        && !all_groups_reach_size(live_ids, prefix_bits, GROUP_SIZE_MIN)
     {
         prefix_bits -= 1;
     }
@@ -40,7 +40,7 @@ pub fn prefix_bits_for_host_count(hosts: usize) -> u8 {
     prefix_bits
 }
 
-fn all_groups_have_size(live_ids: &[NodeId], prefix_bits: u8, min_size: usize) -> bool {
+fn all_groups_reach_size(live_ids: &[NodeId], prefix_bits: u8, min_size: usize) -> bool {
     let mut group_count = 0;
     let all_large_enough = group_index_ranges(live_ids, prefix_bits).all(|range| {
         group_count += 1;
@@ -62,8 +62,8 @@ pub(crate) fn group_id_bounds(id: NodeId, prefix_bits: u8) -> (NodeId, NodeId) {
 
 /// How many leading bits two ids share.
 pub(crate) fn common_prefix_bits(a: NodeId, b: NodeId) -> u8 {
-    let differing = (a.as_u64() ^ b.as_u64()) << 16;
-    u8::try_from(differing.leading_zeros()).unwrap_or(DIRECT_MODE_PREFIX_BITS).min(DIRECT_MODE_PREFIX_BITS)
+    let differing_bits = (a.as_u64() ^ b.as_u64()) << 16;
+    u8::try_from(differing_bits.leading_zeros()).unwrap_or(DIRECT_MODE_PREFIX_BITS).min(DIRECT_MODE_PREFIX_BITS)
 }
 
 /// The index range of each group in the sorted `live_ids`.

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn max_incarnation_is_unix_time_plus_year_if_clock_is_set() {
+    fn incarnation_limit_is_one_year_ahead_of_valid_clock() {
         let (start, year) = (Timestamp::ZERO, 365 * 86_400);
         let later = start.after(Duration::from_secs(100));
         assert_eq!(

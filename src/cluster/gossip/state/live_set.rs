@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::model::{HostMetadata, HostState, NodeId, StateCounts, Timestamp};
 
-use super::expiry::Expiry;
+use super::expiry::ExpiryThresholds;
 use super::groups;
 use super::roster::{Host, Roster};
 use crate::cluster::gossip::{Event, ProtocolMechanism, Settings};
@@ -57,7 +57,7 @@ pub(crate) struct MembershipChanges {
     pub expired: Vec<NodeId>,
     pub events: Vec<Event>,
     /// Hosts that became absent (true) or returned (false).
-    pub absence_changes: Vec<(NodeId, bool)>,
+    pub absent_or_returned_hosts: Vec<(NodeId, bool)>,
 }
 
 impl LiveSet {
@@ -91,8 +91,8 @@ impl LiveSet {
     }
 
     /// The age thresholds for `host`.
-    pub fn expiry(&self, host: &Host) -> Expiry {
-        Expiry { interval: host.interval().max(self.median_interval) }
+    pub fn expiry(&self, host: &Host) -> ExpiryThresholds {
+        ExpiryThresholds { interval: host.interval().max(self.median_interval) }
     }
 
     /// The state of `host`. The local host is always fresh.
@@ -118,39 +118,41 @@ impl LiveSet {
         let mut changes = MembershipChanges::default();
         let mut previous = self.tracked_states.iter().peekable();
         let mut intervals = Vec::with_capacity(self.live_ids.len());
-        let mut earliest_grace_end = Timestamp::from_micros(i64::MAX);
+        let mut earliest_grace_deadline = Timestamp::from_micros(i64::MAX);
         for (id, host) in roster.iter() {
             if id != local_id && host.expires_at(self.expiry(host)) < now && !is_isolated {
                 changes.expired.push(id);
                 continue;
             }
             while previous.next_if(|(other, _)| *other < id).is_some() {}
-            let tracked = previous.next_if(|(other, _)| *other == id).map(|(_, tracked)| *tracked);
+            let tracked_state = previous.next_if(|(other, _)| *other == id).map(|(_, tracked_state)| *tracked_state);
             let Some(metadata) = host.metadata.as_ref().filter(|_| host.is_verified()) else {
                 // Keep the mark so that a restart is not logged as a join.
-                live_set.tracked_states.extend(tracked.map(|tracked| (id, tracked)));
+                live_set.tracked_states.extend(tracked_state.map(|tracked_state| (id, tracked_state)));
                 continue;
             };
-            let mut tracked = tracked.unwrap_or_default();
+            let mut tracked_state = tracked_state.unwrap_or_default();
             let state = self.state_of(now, host, id == local_id);
             *counter_for_state(&mut live_set.counts, state) += 1;
-            let grace_ends =
+            let grace_deadlines =
                 host.suspicion_grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
-            let next_grace_end = grace_ends.filter(|end| *end > now).min();
-            earliest_grace_end = next_grace_end.into_iter().fold(earliest_grace_end, Timestamp::min);
-            if tracked.logged_state != Some(state) && !(state == HostState::Suspect && next_grace_end.is_some()) {
+            let next_grace_deadline = grace_deadlines.filter(|end| *end > now).min();
+            earliest_grace_deadline = next_grace_deadline.into_iter().fold(earliest_grace_deadline, Timestamp::min);
+            if tracked_state.logged_state != Some(state)
+                && !(state == HostState::Suspect && next_grace_deadline.is_some())
+            {
                 let suspecting_host = host.suspicion.as_ref().map(|stored| stored.record.by);
-                let logged_state = tracked.logged_state.replace(state);
+                let logged_state = tracked_state.logged_state.replace(state);
                 changes.events.extend(
                     transition_event(&metadata.record, logged_state, state, suspecting_host).filter(|_| id != local_id),
                 );
             }
             let is_absent = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
-            if tracked.is_absent != is_absent && id != local_id {
-                tracked.is_absent = is_absent;
-                changes.absence_changes.push((id, is_absent));
+            if tracked_state.is_absent != is_absent && id != local_id {
+                tracked_state.is_absent = is_absent;
+                changes.absent_or_returned_hosts.push((id, is_absent));
             }
-            live_set.tracked_states.push((id, tracked));
+            live_set.tracked_states.push((id, tracked_state));
             if matches!(state, HostState::Fresh | HostState::Late | HostState::Suspect) {
                 live_set.live_ids.push(id);
                 if state != HostState::Suspect && !is_unreachable(id) {
@@ -165,7 +167,7 @@ impl LiveSet {
         }
         let is_unchanged = live_set.live_ids == self.live_ids;
         live_set.prefix_bits = match settings.disabled_mechanism {
-            Some(ProtocolMechanism::Groups) => groups::DIRECT_MODE_PREFIX_BITS,
+            Some(ProtocolMechanism::RelayGroups) => groups::DIRECT_MODE_PREFIX_BITS,
             _ if is_unchanged => self.prefix_bits,
             _ => groups::choose_prefix_bits(&live_set.live_ids),
         };
@@ -173,7 +175,7 @@ impl LiveSet {
             (live_set.median_interval / REFRESHES_PER_INTERVAL).clamp(REFRESH_INTERVAL_MIN, REFRESH_INTERVAL_MAX);
         live_set.refreshed_at = now;
         live_set.earliest_refresh_time = now.after(refresh_interval);
-        live_set.deadline = now.after(refresh_interval + refresh_interval / 2).min(earliest_grace_end);
+        live_set.deadline = now.after(refresh_interval + refresh_interval / 2).min(earliest_grace_deadline);
         (live_set, changes)
     }
 }

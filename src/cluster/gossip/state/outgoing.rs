@@ -11,11 +11,11 @@ impl Roster {
     /// A host's latest report and its records of unknown kinds.
     pub fn latest_records(&self, now: Timestamp, id: NodeId) -> Vec<Aged<Record>> {
         let Some(host) = self.get(id) else { return Vec::new() };
-        let unknown = host
+        let relayable_unknown_records = host
             .unknown_records
             .iter()
             .map(|stored| Aged::new(now, stored.created_at, Record::Unknown(stored.record.clone())));
-        self.report_of(now, id).into_iter().chain(unknown).collect()
+        self.report_of(now, id).into_iter().chain(relayable_unknown_records).collect()
     }
 
     /// A host's latest report.

@@ -15,7 +15,7 @@ use crate::model::{
     Version,
 };
 
-use super::expiry::Expiry;
+use super::expiry::ExpiryThresholds;
 
 /// Maximum unknown record kinds stored per host, which bounds what later versions can add.
 const UNKNOWN_RECORD_KINDS_MAX: usize = 4;
@@ -43,7 +43,7 @@ enum VerificationState {
     #[default]
     Unverified,
     /// One member, at this address, vouches for it.
-    VouchedBy(IpAddr),
+    ConfirmedBy(IpAddr),
     /// The host completed a handshake, or members at two addresses vouch for it.
     Verified,
 }
@@ -139,13 +139,13 @@ impl Host {
 
     /// Detects an inflated age, which could expire a live host. A report cannot predate its predecessor, and a copy
     /// cannot be much older than the first one received.
-    pub fn is_report_implausibly_old(&self, created_at: Timestamp, report: &Report, expiry: Expiry) -> bool {
+    pub fn is_report_implausibly_old(&self, created_at: Timestamp, report: &Report, expiry: ExpiryThresholds) -> bool {
         let Some((stored, received_at)) = self.report.as_ref().zip(self.report_received_at) else { return false };
-        let is_next =
+        let is_later_report =
             report.version > stored.record.version && report.version.incarnation == stored.record.version.incarnation;
-        let is_copy = report.version == stored.record.version;
+        let is_same_version = report.version == stored.record.version;
         created_at < stored.created_at
-            && (is_next || is_copy && created_at < received_at.before(expiry.max_fresh_age()))
+            && (is_later_report || is_same_version && created_at < received_at.before(expiry.max_fresh_age()))
     }
 
     /// The advertised interval, or zero without metadata.
@@ -198,7 +198,7 @@ impl Host {
         self.is_suspected().then(|| self.suspicion_received_at.after(SUSPICION_GRACE_PERIOD))
     }
 
-    pub fn state(&self, now: Timestamp, expiry: Expiry) -> HostState {
+    pub fn state(&self, now: Timestamp, expiry: ExpiryThresholds) -> HostState {
         if self.has_left() {
             return HostState::Left;
         }
@@ -216,7 +216,7 @@ impl Host {
 
     /// When the entry expires, which is sooner without metadata. A report's age on arrival is capped at the removal
     /// age, since a greater one must be false.
-    pub fn expires_at(&self, expiry: Expiry) -> Timestamp {
+    pub fn expires_at(&self, expiry: ExpiryThresholds) -> Timestamp {
         let departed_at = self.departure.as_ref().map(|stored| stored.created_at);
         let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.removal_age()));
         let newest_record_at =
@@ -225,12 +225,12 @@ impl Host {
     }
 
     fn update_metadata_cache(&mut self) {
-        let to_cache = |stored: &StoredRecord<Arc<HostMetadata>>| MetadataCache {
+        let to_metadata_cache = |stored: &StoredRecord<Arc<HostMetadata>>| MetadataCache {
             version: stored.record.version,
             interval: stored.record.interval(),
             session: stored.record.session.get(),
         };
-        self.metadata_cache = self.metadata.as_ref().map(to_cache).unwrap_or_default();
+        self.metadata_cache = self.metadata.as_ref().map(to_metadata_cache).unwrap_or_default();
     }
 
     fn merge(&mut self, now: Timestamp, created_at: Timestamp, record: Record) -> MergeResult {
@@ -239,38 +239,39 @@ impl Host {
             // supersedes the rest.
             Record::Report(report) => {
                 let departure_version = self.departure.as_ref().map(|stored| stored.record.version);
-                let outdated = departure_version
+                let outdated_result = departure_version
                     .filter(|departure_version| *departure_version >= report.version)
                     .map(MergeResult::Outdated);
-                let merged = merge_stored_record(&mut self.report, created_at, report, |report| report.version);
-                if merged == MergeResult::New {
+                let merge_result = merge_stored_record(&mut self.report, created_at, report, |report| report.version);
+                if merge_result == MergeResult::New {
                     self.report_received_at = Some(now);
                 }
-                outdated.unwrap_or(merged)
+                outdated_result.unwrap_or(merge_result)
             }
             Record::Card(metadata) => {
                 let departure_version = self.departure.as_ref().map(|stored| stored.record.version);
-                let outdated = departure_version
+                let outdated_result = departure_version
                     .filter(|departure_version| departure_version.incarnation >= metadata.version.incarnation)
                     .map(MergeResult::Outdated);
-                let merged = merge_stored_record(&mut self.metadata, created_at, Arc::from(metadata), |metadata| {
-                    metadata.version
-                });
-                outdated.unwrap_or(merged)
+                let merge_result =
+                    merge_stored_record(&mut self.metadata, created_at, Arc::from(metadata), |metadata| {
+                        metadata.version
+                    });
+                outdated_result.unwrap_or(merge_result)
             }
             Record::Departure(departure) => {
                 let report_version = self.report.as_ref().map(|stored| stored.record.version);
-                let outdated = report_version
+                let outdated_result = report_version
                     .filter(|report_version| *report_version > departure.version)
                     .map(MergeResult::Outdated);
-                let merged =
+                let merge_result =
                     merge_stored_record(&mut self.departure, created_at, departure, |departure| departure.version);
-                outdated.unwrap_or(merged)
+                outdated_result.unwrap_or(merge_result)
             }
             Record::Suspicion(suspicion) => {
                 // The latest suspicion wins, and content breaks ties.
                 let already_suspected = self.is_suspected();
-                let is_repeated =
+                let is_repeated_suspicion =
                     self.suspicion.as_ref().is_some_and(|stored| stored.record.version == suspicion.version);
                 if suspicion.version >= self.version() {
                     self.suspected_version = Some(self.version());
@@ -285,7 +286,7 @@ impl Host {
                     return MergeResult::AlreadyKnown;
                 }
                 // A repeated suspicion that appears refuted gets no second grace period.
-                if !already_suspected && (self.is_suspected() || !is_repeated) {
+                if !already_suspected && (self.is_suspected() || !is_repeated_suspicion) {
                     self.suspicion_received_at = now;
                 }
                 if self.is_suspected() { MergeResult::New } else { MergeResult::AlreadyKnown }
@@ -294,12 +295,13 @@ impl Host {
                 let slot = self.unknown_records.iter_mut().find(|stored| stored.record.kind == unknown.kind);
                 match slot {
                     Some(stored) => {
-                        let mut updated = Some(stored.clone());
-                        let merged = merge_stored_record(&mut updated, created_at, unknown, |unknown| unknown.version);
-                        if let Some(updated) = updated {
-                            *stored = updated;
+                        let mut updated_record = Some(stored.clone());
+                        let merge_result =
+                            merge_stored_record(&mut updated_record, created_at, unknown, |unknown| unknown.version);
+                        if let Some(updated_record) = updated_record {
+                            *stored = updated_record;
                         }
-                        merged
+                        merge_result
                     }
                     None => {
                         let position = self.unknown_records.partition_point(|stored| stored.record.kind < unknown.kind);
@@ -416,7 +418,7 @@ impl Roster {
     pub fn is_new_confirming_peer(&self, id: NodeId, confirming_peer: IpAddr) -> bool {
         let is_new = |host: &Host| {
             host.verification != VerificationState::Verified
-                && host.verification != VerificationState::VouchedBy(confirming_peer)
+                && host.verification != VerificationState::ConfirmedBy(confirming_peer)
         };
         self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != confirming_peer)
     }
@@ -429,7 +431,7 @@ impl Roster {
         host.verification = if is_second_confirmation {
             VerificationState::Verified
         } else {
-            VerificationState::VouchedBy(confirming_peer)
+            VerificationState::ConfirmedBy(confirming_peer)
         };
         is_second_confirmation
     }
@@ -458,7 +460,7 @@ impl Roster {
         }
         let old_address = host.metadata.as_ref().map(|stored| stored.record.endpoint.address);
         let old_session = host.metadata.as_ref().map(|stored| stored.record.session);
-        let merged = host.merge(now, created_at, record);
+        let merge_result = host.merge(now, created_at, record);
         host.update_metadata_cache();
         if host.metadata.as_ref().map(|stored| stored.record.session) != old_session {
             host.session_first_seen = now;
@@ -468,7 +470,7 @@ impl Roster {
         if old_address != new_address {
             self.update_address_index(id, old_address, new_address);
         }
-        merged
+        merge_result
     }
 
     pub fn remove(&mut self, id: NodeId) -> Option<Host> {

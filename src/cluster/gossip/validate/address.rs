@@ -28,7 +28,7 @@ const VALIDATIONS_MAX: usize = 4_096;
 const PENDING_METADATA_MAX: usize = 1_024;
 
 /// Ring neighbours on each side that echo a third-party metadata record to its owner.
-const METADATA_ECHO_PEERS_PER_SIDE: usize = 3;
+const METADATA_ECHO_RING_DISTANCE_MAX: usize = 3;
 
 /// Pending validations and cached results.
 #[derive(Clone, Debug, Default)]
@@ -55,7 +55,7 @@ struct AddressValidation {
 
 /// A held metadata record that may now be merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReleasedMetadata {
+pub(crate) struct ValidatedMetadata {
     pub address: SocketAddr,
     pub metadata: StoredRecord<Box<HostMetadata>>,
     pub report: Option<StoredRecord<Report>>,
@@ -222,7 +222,7 @@ impl AddressValidator {
         address: SocketAddr,
         session: SessionId,
         out: &mut Effects,
-    ) -> Option<ReleasedMetadata> {
+    ) -> Option<ValidatedMetadata> {
         let (result, next_step_at) = (Some(ValidationResult::Responded(session)), cx.now.after(RESULT_CACHE_TTL));
         if let Some(validation) = self.validations.get_mut(&address) {
             (validation.result, validation.next_step_at, validation.needs_revalidation) = (result, next_step_at, false);
@@ -234,7 +234,7 @@ impl AddressValidator {
                 }
                 return None;
             }
-            return Some(ReleasedMetadata {
+            return Some(ValidatedMetadata {
                 address,
                 metadata,
                 report: validation.report.take(),
@@ -259,10 +259,10 @@ impl AddressValidator {
     }
 
     /// Retries and restarts validations. Returns the metadata records released by a timeout.
-    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) -> Vec<ReleasedMetadata> {
-        let mut timed_out = Vec::new();
+    pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) -> Vec<ValidatedMetadata> {
+        let mut timed_out_metadata = Vec::new();
         if self.deadline.is_none_or(|deadline| deadline > cx.now) {
-            return timed_out;
+            return timed_out_metadata;
         }
         for (address, validation) in
             self.validations.iter_mut().filter(|(_, validation)| validation.next_step_at <= cx.now)
@@ -277,7 +277,7 @@ impl AddressValidator {
             } else if validation.result.is_none() {
                 (validation.result, validation.next_step_at) =
                     (Some(ValidationResult::TimedOut), cx.now.after(RESULT_CACHE_TTL));
-                timed_out.extend(validation.metadata.take().map(|metadata| ReleasedMetadata {
+                timed_out_metadata.extend(validation.metadata.take().map(|metadata| ValidatedMetadata {
                     address: *address,
                     metadata,
                     report: validation.report.take(),
@@ -287,7 +287,7 @@ impl AddressValidator {
         }
         self.validations.retain(|_, validation| validation.next_step_at > cx.now);
         self.deadline = self.validations.values().map(|validation| validation.next_step_at).min();
-        timed_out
+        timed_out_metadata
     }
 
     fn schedule_tick_at(&mut self, next_step_at: Timestamp) {
@@ -345,7 +345,7 @@ fn should_echo_metadata_of(cx: &GossipContext, id: NodeId) -> bool {
         return false;
     };
     let distance = index.abs_diff(local_index);
-    distance.min(ring.len() - distance) <= METADATA_ECHO_PEERS_PER_SIDE && !cx.is_joining
+    distance.min(ring.len() - distance) <= METADATA_ECHO_RING_DISTANCE_MAX && !cx.is_joining
 }
 
 #[cfg(test)]
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_sent_back_to_owner_by_six_nearest_peers() {
+    fn six_ring_neighbours_echo_metadata_to_its_origin() {
         let fixture = Fixture::new(9);
         let is_echoed = |host: &usize| {
             let mut out = Effects::new();

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use crate::model::{HostMetadata, Record, Sender, Timestamp, is_advertisable};
 
 use crate::cluster::gossip::context::GossipContext;
-use crate::cluster::gossip::state::expiry::Expiry;
+use crate::cluster::gossip::state::expiry::ExpiryThresholds;
 
 /// The admission decision for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) fn check_admission(
     let is_live = host.is_some_and(|host| {
         host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.removal_age())
     });
-    let silence = cx.now.since(last_alive_time);
+    let time_since_alive = cx.now.since(last_alive_time);
     if record.version().incarnation > cx.clock.max_incarnation(cx.now) {
         return AdmissionDecision::Denied;
     }
@@ -42,18 +42,18 @@ pub(crate) fn check_admission(
                 return AdmissionDecision::RejectedUntil(cx.now.after(expiry.removal_age()));
             }
             // The host's interval may be longer than the known ones.
-            let advertised_expiry = Expiry { interval: metadata.interval().max(expiry.interval) };
+            let advertised_expiry = ExpiryThresholds { interval: metadata.interval().max(expiry.interval) };
             let is_known_incarnation =
                 host.is_some_and(|host| metadata.version.incarnation <= host.version().incarnation);
-            is_live && is_known_incarnation || silence <= advertised_expiry.max_age_of_new_host_record()
+            is_live && is_known_incarnation || time_since_alive <= advertised_expiry.max_admission_age()
         }
         Record::Report(_) | Record::Unknown(_) => {
             let has_room = host.is_some() || cx.roster.len() < cx.settings.hosts_max;
-            has_room && !was_rejected && (is_live || silence <= expiry.max_age_of_new_host_record())
+            has_room && !was_rejected && (is_live || time_since_alive <= expiry.max_admission_age())
         }
         // Departures and suspicions of unknown hosts could be used to fill the table.
-        Record::Departure(_) => host.is_some() && silence <= expiry.tombstone_lifetime(),
-        Record::Suspicion(_) => host.is_some() && silence <= expiry.removal_age(),
+        Record::Departure(_) => host.is_some() && time_since_alive <= expiry.tombstone_lifetime(),
+        Record::Suspicion(_) => host.is_some() && time_since_alive <= expiry.removal_age(),
     };
     if is_admitted { AdmissionDecision::Granted } else { AdmissionDecision::Denied }
 }
@@ -71,8 +71,11 @@ fn is_endpoint_allowed(cx: &GossipContext, metadata: &HostMetadata) -> bool {
     let stored =
         cx.roster.get(metadata.id).and_then(|host| host.metadata.as_ref()).map(|stored| stored.record.endpoint);
     // On an id collision, the host with the higher address changes its salt.
-    let keeps_id = stored.is_none_or(|stored| (stored.address, stored.port) == (address, metadata.endpoint.port));
-    cx.settings.allowed_networks.accepts(address) && keeps_id && metadata.endpoint.socket() != cx.endpoint.socket()
+    let has_no_id_collision =
+        stored.is_none_or(|stored| (stored.address, stored.port) == (address, metadata.endpoint.port));
+    cx.settings.allowed_networks.accepts(address)
+        && has_no_id_collision
+        && metadata.endpoint.socket() != cx.endpoint.socket()
 }
 
 #[cfg(test)]
@@ -86,9 +89,9 @@ mod tests {
 
     const NEXT_VERSION: Version = Version { incarnation: 1, sequence: 9 };
 
-    fn admission(fixture: &Fixture, record: &Record, silence: Duration) -> AdmissionDecision {
+    fn admission(fixture: &Fixture, record: &Record, time_since_alive: Duration) -> AdmissionDecision {
         let sender = Sender { address: endpoint(1).socket(), session: SessionId::from_entropy(9), member: None };
-        check_admission(&fixture.context(), fixture.now.before(silence), &sender, record, false)
+        check_admission(&fixture.context(), fixture.now.before(time_since_alive), &sender, record, false)
     }
 
     #[test]
@@ -103,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn records_with_our_address_or_unknown_leaver_are_rejected() {
+    fn rejects_local_address_and_departure_of_unknown_host() {
         let fixture = Fixture::new(3);
         let local_address_record =
             Record::Card(Box::new(metadata(fixture.host_number(0), NEXT_VERSION, Body::default())));

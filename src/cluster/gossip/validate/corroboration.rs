@@ -40,7 +40,7 @@ const DIGEST_SEND_DELAY_MARGIN: Duration = Duration::from_millis(10);
 
 /// Per minute, a member may vouch for an eighth of the live hosts, and at least eight. An honest relay needs less even
 /// if half the cluster returns at once, and a few colluders cannot fill the table. Further hosts need a handshake.
-const HOSTS_PER_ALLOWED_CONFIRMATION: usize = 8;
+const CONFIRMATION_QUOTA_DIVISOR: usize = 8;
 const CONFIRMATION_QUOTA_MIN: usize = 8;
 const CONFIRMATION_QUOTA_PERIOD: Duration = Duration::from_secs(60);
 
@@ -136,12 +136,12 @@ impl HostVerifier {
 
     /// Builds one request per group, asking a contact for the reports of hosts that lack a second voucher.
     pub fn build_verification_requests(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<(Destination, Message)> {
-        let waiting = self.unverified.iter().filter(|(_, timers)| !timers.is_handshake_started);
-        let waiting: Vec<NodeId> = waiting.map(|(id, _)| *id).collect();
+        let hosts_awaiting_confirmation = self.unverified.iter().filter(|(_, timers)| !timers.is_handshake_started);
+        let hosts_awaiting_confirmation: Vec<NodeId> = hosts_awaiting_confirmation.map(|(id, _)| *id).collect();
         let can_add_confirmation = |peer: NodeId, id: NodeId| {
             cx.roster.socket_of(peer).is_some_and(|address| cx.roster.is_new_confirming_peer(id, address.ip()))
         };
-        let groups = waiting.chunk_by(|first, second| contacts::in_same_group(cx, *first, *second));
+        let groups = hosts_awaiting_confirmation.chunk_by(|first, second| contacts::in_same_group(cx, *first, *second));
         let request = |group: &[NodeId]| {
             let random_id = *rng.choose(group)?;
             let peer = contacts::random_direct_peer_in_group(cx, rng, random_id, |peer| {
@@ -156,7 +156,7 @@ impl HostVerifier {
 
     /// Starts handshakes with uncorroborated hosts. Returns the hosts that timed out.
     pub fn tick(&mut self, cx: &GossipContext, validator: &mut AddressValidator, out: &mut Effects) -> Vec<NodeId> {
-        let mut timed_out = Vec::new();
+        let mut timed_out_ids = Vec::new();
         while let Some((next_step_at, id)) =
             self.schedule.first().copied().filter(|(next_step_at, _)| *next_step_at <= cx.now)
         {
@@ -166,7 +166,7 @@ impl HostVerifier {
             };
             self.remove_host(id);
             if timers.is_handshake_started && timers.expires_at <= cx.now {
-                timed_out.push(id);
+                timed_out_ids.push(id);
             } else if self.rate_limit.try_take(cx.now) {
                 start_handshake(cx, validator, id, out);
                 // Leave time to respond, however long the rate limit delayed the hello.
@@ -187,7 +187,7 @@ impl HostVerifier {
                 break;
             }
         }
-        timed_out
+        timed_out_ids
     }
 
     /// Stops tracking a host that was verified or removed.
@@ -197,8 +197,8 @@ impl HostVerifier {
         }
     }
 
-    /// Charges one host to the quota of `voucher`. There is no quota during the initial sync.
-    pub fn try_consume_confirmation_quota(&mut self, cx: &GossipContext, voucher: IpAddr) -> bool {
+    /// Charges one host to the quota of `confirming_peer`. There is no quota during the initial sync.
+    pub fn try_consume_confirmation_quota(&mut self, cx: &GossipContext, confirming_peer: IpAddr) -> bool {
         let is_expired = |period_start: Timestamp| cx.now.since(period_start) >= CONFIRMATION_QUOTA_PERIOD;
         if cx.is_joining {
             return true;
@@ -207,8 +207,8 @@ impl HostVerifier {
             self.confirmation_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
         }
         // The quota is fixed at the start of the period, so fake hosts cannot increase it.
-        let quota = (cx.live_set.live_ids.len() / HOSTS_PER_ALLOWED_CONFIRMATION).max(CONFIRMATION_QUOTA_MIN);
-        let (period_start, remaining) = self.confirmation_quotas.entry(voucher).or_insert((cx.now, quota));
+        let quota = (cx.live_set.live_ids.len() / CONFIRMATION_QUOTA_DIVISOR).max(CONFIRMATION_QUOTA_MIN);
+        let (period_start, remaining) = self.confirmation_quotas.entry(confirming_peer).or_insert((cx.now, quota));
         if is_expired(*period_start) {
             (*period_start, *remaining) = (cx.now, quota);
         }
@@ -286,10 +286,10 @@ mod tests {
         let (mut fixture, id) = fixture();
         let host_address = fixture.roster.socket_of(id).unwrap().ip();
         let [first, second] = [1, 2].map(|host| fixture.roster.socket_of(fixture.id(host)).unwrap().ip());
-        for (voucher, is_verified) in
+        for (confirming_peer, is_verified) in
             [(first, false), (first, false), (host_address, false), (second, true), (second, false)]
         {
-            assert_eq!(fixture.roster.add_peer_confirmation(id, voucher), is_verified, "{voucher}");
+            assert_eq!(fixture.roster.add_peer_confirmation(id, confirming_peer), is_verified, "{confirming_peer}");
         }
         assert!(fixture.roster.is_verified(id));
     }

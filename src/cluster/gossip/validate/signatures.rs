@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::cluster::auth::{HASH_CHAIN_LENGTH, PublishedChainHash, report_mac, verify_metadata, verify_suspicion};
+use crate::cluster::auth::{DisclosedChainHash, HASH_CHAIN_LENGTH, report_mac, verify_metadata, verify_suspicion};
 use crate::model::{
     Departure, HashLink, HostMetadata, IdMap, NodeId, Record, Report, Sender, Suspicion, Timestamp, Version,
 };
@@ -19,10 +19,10 @@ use crate::cluster::rate_limit::TokenBucket;
 
 /// Ring successors whose suspicions are accepted. This is twice the number of watchers, because views of the ring
 /// differ.
-const PEERS_ALLOWED_TO_SUSPECT_MAX: usize = 6;
+const ACCUSING_SUCCESSORS_MAX: usize = 6;
 
 /// Maximum reports that an accuser may be behind, which prevents replay of old suspicions.
-const SUSPICION_REPORTS_BEHIND_MAX: u32 = 4;
+const SUSPICION_SEQUENCE_LAG_MAX: u32 = 4;
 
 /// Per-member limit on hash operations: a burst of about a sixth of a CPU second, needed to join a large cluster, then
 /// a sixtieth of a core. Unverified senders share one limit.
@@ -36,7 +36,7 @@ const TOKENS_PER_SIGNATURE_CHECK: u32 = 300;
 const RATE_LIMITED_MEMBERS_MAX: usize = 16_384;
 
 /// A copy of a suspicion that is this much younger cannot be explained by rounding.
-const AGE_ROUNDING_MAX: Duration = Duration::from_millis(500);
+const AGE_ROUNDING_ERROR_MAX: Duration = Duration::from_millis(500);
 
 /// Verifies records and tracks each peer's hash chain.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +50,7 @@ pub(crate) struct RecordVerifier {
 struct HashChainState {
     /// Identifies the chain.
     anchor: HashLink,
-    revealed_hash: PublishedChainHash,
+    revealed_hash: DisclosedChainHash,
     /// Address of the peer that delivered the latest link.
     delivered_by: IpAddr,
     /// Whether that peer was the owner.
@@ -78,7 +78,7 @@ pub(crate) enum Authenticity {
     /// Authentic. `forger` is set if it shows that the previous report was altered.
     Genuine { forger: Option<IpAddr> },
     /// The owner's own copy, which replaces one that `forger` altered.
-    Restored { forger: IpAddr },
+    ReplacesForgery { forger: IpAddr },
     /// A suspicion from a non-neighbour, used only by hosts that can verify it.
     FromNonNeighbour,
     /// A suspicion that is too many reports behind and may be a replay.
@@ -154,10 +154,10 @@ impl RecordVerifier {
             (None, None) => return if has_inflated_age(report) { Authenticity::Dropped } else { GENUINE },
             (Some(_), None) | (None, Some(_)) => return Authenticity::MetadataMismatch,
         };
-        let revealed_hash = PublishedChainHash { sequence: report.version.sequence, link: chain_link.link };
+        let revealed_hash = DisclosedChainHash { sequence: report.version.sequence, link: chain_link.link };
         let known_chain = self.hash_chains.get(report.id).copied().filter(|chain| chain.anchor == signed.anchor);
         let last_revealed_hash =
-            known_chain.map_or(PublishedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
+            known_chain.map_or(DisclosedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
         let (older, newer) = if revealed_hash.sequence > last_revealed_hash.sequence {
             (last_revealed_hash, revealed_hash)
         } else {
@@ -201,7 +201,7 @@ impl RecordVerifier {
             None => Authenticity::Dropped,
             Some(previous_chain) if !previous_chain.is_from_record_owner => {
                 self.hash_chains.insert(report.id, chain);
-                Authenticity::Restored { forger: previous_chain.delivered_by }
+                Authenticity::ReplacesForgery { forger: previous_chain.delivered_by }
             }
             // A clone has the same keys. The merge reports the conflict.
             Some(_) => GENUINE,
@@ -226,11 +226,11 @@ impl RecordVerifier {
         // It must supersede every report of the chain, since the last link lets any peer forge them.
         let sequence = u64::from(signed.base) + u64::from(HASH_CHAIN_LENGTH);
         let Version { incarnation, sequence: claimed_sequence } = departure.version;
-        let is_final_version = incarnation == metadata.version.incarnation && u64::from(claimed_sequence) == sequence;
-        let Some(end) = departure.end.filter(|_| is_final_version) else { return Authenticity::Forged };
+        let matches_chain_end = incarnation == metadata.version.incarnation && u64::from(claimed_sequence) == sequence;
+        let Some(end) = departure.end.filter(|_| matches_chain_end) else { return Authenticity::Forged };
         let last_revealed_hash = self.hash_chains.get(departure.id).filter(|chain| chain.anchor == signed.anchor);
         let last_revealed_hash =
-            last_revealed_hash.map_or(PublishedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
+            last_revealed_hash.map_or(DisclosedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
         if !last_revealed_hash
             .distance(sequence)
             .is_some_and(|distance| self.try_consume_hash_budget(cx.now, source, distance))
@@ -262,7 +262,7 @@ impl RecordVerifier {
         let incarnation = cx.roster.get(suspicion.id).map(|host| host.version().incarnation);
         if suspicion.by == cx.local_id
             || incarnation > Some(suspicion.version.incarnation)
-            || stored_copy.is_some_and(|stored| created_at > stored.created_at.after(AGE_ROUNDING_MAX))
+            || stored_copy.is_some_and(|stored| created_at > stored.created_at.after(AGE_ROUNDING_ERROR_MAX))
         {
             return Authenticity::Dropped;
         }
@@ -276,7 +276,7 @@ impl RecordVerifier {
             Some(suspecting_host) if !verify_suspicion(suspicion, &suspecting_host.key) => Authenticity::Forged,
             Some(_) | None if is_suspicion_stale(cx, suspicion) => Authenticity::Stale,
             // In a partial partition a non-neighbour can be a legitimate watcher.
-            Some(_) if is_among_next_hosts_by_id(cx, suspicion.id, suspicion.by) => GENUINE,
+            Some(_) if is_close_ring_successor(cx, suspicion.id, suspicion.by) => GENUINE,
             Some(_) | None => Authenticity::FromNonNeighbour,
         }
     }
@@ -296,7 +296,7 @@ impl RecordVerifier {
 
 /// Whether all hosts accept a suspicion of `id` raised by `accuser`.
 pub(crate) fn is_suspicion_accepted_by_all(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
-    !host_signs_records(cx, id) || is_among_next_hosts_by_id(cx, id, suspecting_host)
+    !host_signs_records(cx, id) || is_close_ring_successor(cx, id, suspecting_host)
 }
 
 /// Whether to reissue an active suspicion that late-arriving reports have made too stale for other hosts. A
@@ -304,7 +304,7 @@ pub(crate) fn is_suspicion_accepted_by_all(cx: &GossipContext, id: NodeId, suspe
 pub(crate) fn should_reissue_suspicion(cx: &GossipContext, id: NodeId) -> bool {
     let is_from_neighbour = |stored: &Suspicion| {
         [stored.by, cx.local_id].iter().all(|suspecting_host| {
-            host_signs_records(cx, *suspecting_host) && is_among_next_hosts_by_id(cx, id, *suspecting_host)
+            host_signs_records(cx, *suspecting_host) && is_close_ring_successor(cx, id, *suspecting_host)
         })
     };
     cx.roster
@@ -316,19 +316,19 @@ fn host_signs_records(cx: &GossipContext, id: NodeId) -> bool {
     cx.roster.get(id).and_then(|host| host.metadata.as_ref()).is_some_and(|stored| stored.record.signed.is_some())
 }
 
-/// Whether `accuser` is among the first [`PEERS_ALLOWED_TO_SUSPECT_MAX`] unsuspected successors of `id`.
-fn is_among_next_hosts_by_id(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
+/// Whether `accuser` is among the first [`ACCUSING_SUCCESSORS_MAX`] unsuspected successors of `id`.
+fn is_close_ring_successor(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
     let live_ids = &cx.live_set.live_ids;
     let index = live_ids.partition_point(|other| *other <= id);
     let successors = live_ids[index..].iter().chain(&live_ids[..index]).copied().filter(|other| *other != id);
-    let is_counted =
+    let is_eligible_successor =
         |other: &NodeId| *other == suspecting_host || cx.roster.get(*other).is_some_and(|host| !host.is_suspected());
-    successors.filter(is_counted).take(PEERS_ALLOWED_TO_SUSPECT_MAX).any(|other| other == suspecting_host)
+    successors.filter(is_eligible_successor).take(ACCUSING_SUCCESSORS_MAX).any(|other| other == suspecting_host)
 }
 
 fn is_suspicion_stale(cx: &GossipContext, suspicion: &Suspicion) -> bool {
     let Some(stored) = cx.roster.get(suspicion.id).map(|host| host.version()) else { return false };
-    let reports_behind = stored.sequence.saturating_sub(suspicion.version.sequence);
+    let sequence_lag = stored.sequence.saturating_sub(suspicion.version.sequence);
     stored.incarnation > suspicion.version.incarnation
-        || stored.incarnation == suspicion.version.incarnation && reports_behind > SUSPICION_REPORTS_BEHIND_MAX
+        || stored.incarnation == suspicion.version.incarnation && sequence_lag > SUSPICION_SEQUENCE_LAG_MAX
 }

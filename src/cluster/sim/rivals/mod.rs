@@ -30,7 +30,7 @@ pub(super) trait Protocol {
     fn receive(&mut self, from: usize, message: Self::Message, context: &mut HostEventContext<'_, Self::Message>);
 
     /// When its load value for `subject` was sampled. `None` if it has none or considers that host dead.
-    fn load_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp>;
+    fn last_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp>;
 
     /// The payload size.
     fn payload_bytes(message: &Self::Message) -> u64;
@@ -75,7 +75,7 @@ impl<P: Protocol> BaselineSimulator<P> {
         let mut network = Network::new();
         network.partition_by_host = vec![0; scenario.hosts];
         (network.loss_percent, network.delay_range) = (scenario.loss_percent, scenario.delay);
-        let mut lab = Self {
+        let mut simulator = Self {
             now: Timestamp::ZERO,
             rng: SeededRng::new(scenario.seed),
             network,
@@ -89,10 +89,10 @@ impl<P: Protocol> BaselineSimulator<P> {
             fingerprint: scenario.seed,
         };
         for host in 0..scenario.hosts {
-            let time = lab.rng.duration_below(scenario.interval);
-            lab.schedule(Timestamp::ZERO.after(time), host, BaselineProtocolEvent::Tick);
+            let time = simulator.rng.duration_below(scenario.interval);
+            simulator.schedule(Timestamp::ZERO.after(time), host, BaselineProtocolEvent::Tick);
         }
-        lab
+        simulator
     }
 
     fn schedule(&mut self, time: Timestamp, host: usize, event: BaselineProtocolEvent<P::Message>) {
@@ -123,10 +123,10 @@ impl<P: Protocol> BaselineSimulator<P> {
             self.schedule(time.max(self.now), host, BaselineProtocolEvent::Tick);
         }
         for (to, message) in outbox {
-            let payload = P::payload_bytes(&message);
-            let datagrams = payload.div_ceil(DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES).max(1);
+            let payload_len = P::payload_bytes(&message);
+            let datagrams = payload_len.div_ceil(DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES).max(1);
             self.traffic.sent_datagrams += datagrams;
-            self.traffic.sent_bytes += payload + datagrams * (ENCRYPTION_OVERHEAD_BYTES + FRAMING_BYTES);
+            self.traffic.sent_bytes += payload_len + datagrams * (ENCRYPTION_OVERHEAD_BYTES + FRAMING_BYTES);
             if let [Some(delay), _] = self.network.delivery_delays(&mut self.rng, host, to) {
                 self.schedule(self.now.after(delay), to, BaselineProtocolEvent::Arrival(host, message));
             }
@@ -153,7 +153,7 @@ impl<P: Protocol> SimulatedLab for BaselineSimulator<P> {
         let live_hosts: Vec<usize> = (0..self.hosts.len()).filter(|host| self.is_up[*host]).collect();
         for observer in live_hosts.iter().step_by((live_hosts.len() / max_observers.max(1)).max(1)) {
             for subject in live_hosts.iter().filter(|subject| *subject != observer) {
-                let sampled_at = self.hosts[*observer].load_sample_time(self.now, *subject);
+                let sampled_at = self.hosts[*observer].last_sample_time(self.now, *subject);
                 statistics.record_data_age(
                     sampled_at.map(|sampled_at| self.now.since(sampled_at).as_secs_f64() / self.interval.as_secs_f64()),
                 );
@@ -188,13 +188,13 @@ impl<P: Protocol> SimulatedLab for BaselineSimulator<P> {
         }
     }
 
-    fn count_rows_still_available(&self, absent_hosts: &[usize]) -> u64 {
+    fn count_stale_listings(&self, absent_hosts: &[usize]) -> u64 {
         let live_hosts = (0..self.hosts.len()).filter(|host| self.is_up[*host]);
         live_hosts
             .map(|observer| {
                 absent_hosts
                     .iter()
-                    .filter(|subject| self.hosts[observer].load_sample_time(self.now, **subject).is_some())
+                    .filter(|subject| self.hosts[observer].last_sample_time(self.now, **subject).is_some())
                     .count() as u64
             })
             .sum()
@@ -204,7 +204,7 @@ impl<P: Protocol> SimulatedLab for BaselineSimulator<P> {
         &mut self.network
     }
 
-    fn false_suspicions(&self) -> Option<u64> {
+    fn false_suspicion_count(&self) -> Option<u64> {
         None
     }
 

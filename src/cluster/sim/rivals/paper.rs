@@ -15,7 +15,7 @@ pub(in crate::cluster::sim) enum PaperModelPeerSelection {
     /// As version 1.1 behaves on many hosts: all send to the same three, which have waited longest. A host thus
     /// receives a table every N / 3 rounds and forgets its entries after ten, so above thirty hosts some are always
     /// missing. The rule is fitted to measurements with 64 and 100 hosts; the program's source was not read.
-    SameForAll,
+    SameTargetsForAllHosts,
 }
 
 /// One host.
@@ -56,7 +56,7 @@ impl Protocol for PaperModelHost {
             PaperModelPeerSelection::AsPublished(selection) => {
                 self.table.choose_gossip_targets(self.local_index, selection, context.rng)
             }
-            PaperModelPeerSelection::SameForAll => {
+            PaperModelPeerSelection::SameTargetsForAllHosts => {
                 (0..3).map(|index| (3 * round as usize + index) % self.host_count).collect()
             }
         };
@@ -71,7 +71,7 @@ impl Protocol for PaperModelHost {
         message.into_iter().for_each(|(id, created_at)| self.table.record_report(id, created_at));
     }
 
-    fn load_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
+    fn last_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
         let created_at = self
             .table
             .created_at(subject)

@@ -58,17 +58,17 @@ impl ScuttlebuttHost {
 
     /// The entries that are newer than `peer_versions`, most outdated first (scuttle-depth), as many as fit.
     fn deltas(&self, peer_versions: &[u64]) -> Vec<(usize, u64, Timestamp)> {
-        let newer = self
+        let newer_entries = self
             .entries
             .iter()
             .zip(peer_versions)
             .enumerate()
             .filter(|(_, (entry, peer_version))| entry.version > **peer_version);
-        let mut missing: Vec<(u64, usize)> =
-            newer.map(|(id, (entry, peer_version))| (entry.version - peer_version, id)).collect();
-        missing.sort_unstable_by_key(|(missing, id)| (std::cmp::Reverse(*missing), *id));
-        missing.truncate(((DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES) / REPORT_BYTES) as usize);
-        missing.into_iter().map(|(_, id)| (id, self.entries[id].version, self.entries[id].created_at)).collect()
+        let mut version_gaps: Vec<(u64, usize)> =
+            newer_entries.map(|(id, (entry, peer_version))| (entry.version - peer_version, id)).collect();
+        version_gaps.sort_unstable_by_key(|(version_gaps, id)| (std::cmp::Reverse(*version_gaps), *id));
+        version_gaps.truncate(((DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES) / REPORT_BYTES) as usize);
+        version_gaps.into_iter().map(|(_, id)| (id, self.entries[id].version, self.entries[id].created_at)).collect()
     }
 
     fn apply_deltas(&mut self, now: Timestamp, deltas: Vec<(usize, u64, Timestamp)>) {
@@ -122,7 +122,7 @@ impl Protocol for ScuttlebuttHost {
         }
     }
 
-    fn load_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
+    fn last_sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
         (!self.is_dead(now, subject)).then_some(self.entries[subject].created_at)
     }
 

@@ -334,7 +334,7 @@ impl Protocol for SwimHost {
         }
     }
 
-    fn load_sample_time(&self, _: Timestamp, subject: usize) -> Option<Timestamp> {
+    fn last_sample_time(&self, _: Timestamp, subject: usize) -> Option<Timestamp> {
         let entry = self.entries[subject];
         (entry.state != MemberState::Dead).then_some(entry.created_at)
     }

@@ -19,16 +19,16 @@ pub(crate) const RESERVATION_PROTOCOL_VERSION: &str = "peermon-hold-1.";
 pub(crate) const DETACH_PROTOCOL_VERSION: &str = "peermon-hold-2.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
-pub(super) const NOT_FOUND_MARKER: &str = "peermon-not-found";
+pub(super) const PEERMON_NOT_FOUND_MARKER: &str = "peermon-not-found";
 
 /// Leaves the shell function if `$peermon` belongs to `$owner`, who is neither this user nor root and so must not run code here.
-const SKIP_OWNERS_EXECUTABLE: &str = concat!(
+const SKIP_UNTRUSTED_EXECUTABLE_SCRIPT: &str = concat!(
     r#"file=$(command -v "$peermon"); "#,
     r#"[ -O "$file" ] || case $(stat -Lc %u:%U "$file" 2>&1) in (0:*) ;; (*:"$owner") return;; esac; "#,
 );
 
 /// Runs `command` in the user's shell, or a login shell if it is empty, with the reservation held.
-pub(crate) fn command_holding_reservation(
+pub(crate) fn reserved_gpu_shell_command(
     ticket: &ReservationTicket,
     devices: &SelectedGpus,
     command: &[OsString],
@@ -36,7 +36,7 @@ pub(crate) fn command_holding_reservation(
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
-        version_for_network(ticket.daemon.shared_network_owner()),
+        required_protocol_version(ticket.daemon.shared_network_owner()),
         ticket.daemon.shared_network_owner(),
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
@@ -51,9 +51,9 @@ pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
     let (version, action) = if spec.detachment.is_some() {
         (DETACH_PROTOCOL_VERSION, "supervise-detached")
     } else {
-        (version_for_network(spec.shared_network_owner()), "supervise")
+        (required_protocol_version(spec.shared_network_owner()), "supervise")
     };
-    let fallback = format!("echo {NOT_FOUND_MARKER}");
+    let fallback = format!("echo {PEERMON_NOT_FOUND_MARKER}");
     build_remote_launch_script(version, spec.shared_network_owner(), &wrapper, action, &fallback, &[])
 }
 
@@ -63,14 +63,15 @@ pub(crate) fn job_control_command(shared_network_owner: Option<&str>) -> String 
 }
 
 /// Builds that cannot detach a job cannot reach the daemon of a shared network either.
-fn version_for_network(shared_network_owner: Option<&str>) -> &'static str {
+fn required_protocol_version(shared_network_owner: Option<&str>) -> &'static str {
     if shared_network_owner.is_some() { DETACH_PROTOCOL_VERSION } else { RESERVATION_PROTOCOL_VERSION }
 }
 
 /// The `stat` format and the expected output that identify user `uid` on another host, where that id may be someone else's.
-fn owner_test(uid: u32) -> (&'static str, String) {
-    let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
-    privileges::name_of_user(uid).filter(is_plain).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
+fn stat_format_and_owner(uid: u32) -> (&'static str, String) {
+    let is_shell_safe =
+        |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
+    privileges::name_of_user(uid).filter(is_shell_safe).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
 }
 
 /// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
@@ -83,17 +84,19 @@ fn build_remote_launch_script(
     arguments: &[&[u8]],
 ) -> String {
     let local_executable = peermon_executable().unwrap_or_default();
-    let (owner_format, owner) = owner_test(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
-    let attempt = format!(
+    let (owner_format, owner) =
+        stat_format_and_owner(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
+    let try_executable_script = format!(
         r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
-    let search = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
-    let (read_owner, skip) =
-        shared_network_owner.map_or(("", ""), |_| (r#"owner=$(printf %b "$1"); shift; "#, SKIP_OWNERS_EXECUTABLE));
+    let search_script = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
+    let (read_owner_script, skip) = shared_network_owner
+        .map_or(("", ""), |_| (r#"owner=$(printf %b "$1"); shift; "#, SKIP_UNTRUSTED_EXECUTABLE_SCRIPT));
     let script = format!(
-        "{read_owner}attempt() {{ {skip}{attempt}; }}; {search}; \
+        "{read_owner_script}attempt() {{ {skip}{try_executable_script}; }}; {search_script}; \
          peermon=$(printf %b \"$0\"); [ \"$(stat -Lc {owner_format} \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}"
     );
-    let leading = [local_executable.as_os_str().as_bytes()].into_iter().chain(shared_network_owner.map(str::as_bytes));
-    remote_shell::command_line(&script, leading.chain(arguments.iter().copied()))
+    let leading_arguments =
+        [local_executable.as_os_str().as_bytes()].into_iter().chain(shared_network_owner.map(str::as_bytes));
+    remote_shell::command_line(&script, leading_arguments.chain(arguments.iter().copied()))
 }

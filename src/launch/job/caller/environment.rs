@@ -53,8 +53,8 @@ const THREAD_COUNT_VARS: [(&str, bool); 7] = [
     ("RAYON_NUM_THREADS", false),
 ];
 
-/// Prefix of the variables into which [`hide_values_from_argv`] moves values. With it they cannot affect peermon or ssh.
-const HIDDEN_VALUE_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
+/// Prefix of the variables into which [`reexec_without_env_values`] moves values. With it they cannot affect peermon or ssh.
+const RELOCATED_ENV_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
 
 /// The value of `--env`: `NAME` or `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,22 +78,22 @@ impl Variable {
 
 /// If any `--env` has a value, executes this program again with the values moved into its environment, where `ps` does not
 /// show them to other users. The last `command_len` arguments are left alone.
-pub(crate) fn hide_values_from_argv(variables: &[Variable], command_len: usize) -> io::Result<()> {
+pub(crate) fn reexec_without_env_values(variables: &[Variable], command_len: usize) -> io::Result<()> {
     let mut args: Vec<OsString> = env::args_os().collect();
-    let mut hidden = Vec::new();
+    let mut relocated_vars = Vec::new();
     for index in 1..args.len().saturating_sub(command_len) {
         let prefix = if args[index - 1] == "--env" { "" } else { "--env=" };
         let text = args[index].as_bytes().strip_prefix(prefix.as_bytes()).map(OsStr::from_bytes);
         let variable = text.and_then(|text| Variable::parse(text).ok()).filter(|variable| variables.contains(variable));
         if let Some(Variable { name, value: Some(value) }) = variable {
             args[index] = format!("{prefix}{name}").into();
-            hidden.push((format!("{HIDDEN_VALUE_VAR_PREFIX}{name}"), value));
+            relocated_vars.push((format!("{RELOCATED_ENV_VAR_PREFIX}{name}"), value));
         }
     }
-    if hidden.is_empty() {
+    if relocated_vars.is_empty() {
         return Ok(());
     }
-    Err(Command::new(env::current_exe()?).arg0(&args[0]).args(&args[1..]).envs(hidden).exec())
+    Err(Command::new(env::current_exe()?).arg0(&args[0]).args(&args[1..]).envs(relocated_vars).exec())
 }
 
 /// How much of the caller's context a job gets.
@@ -120,15 +120,15 @@ impl CallerEnvironment {
     pub fn capture(requested: &[Variable], is_multi_host_job: bool) -> Result<Self, &str> {
         let overrides_training_vars = is_multi_host_job || env::var_os(JOB_ENV_VAR).is_some();
         let is_forwardable = |name: &OsStr| {
-            let is_local = matches_variable_list(LOGIN_SESSION_VARS, name)
+            let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name)
                 || GPU_SELECTOR_VARS.iter().any(|selector| name == *selector);
-            !(is_local
+            !(is_host_specific
                 || matches_variable_list(ENCLOSING_JOB_VARS, name)
                 || overrides_training_vars && matches_variable_list(DISTRIBUTED_TRAINING_VARS, name))
         };
-        let enclosing_cpus = env::var_os(CPUS_VAR);
+        let enclosing_job_cpus = env::var_os(CPUS_VAR);
         let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
-            enclosing_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)
+            enclosing_job_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)
         };
         let inherited = env::vars_os()
             .filter(|(name, value)| is_forwardable(name) && !is_set_by_enclosing_job(name, value))
@@ -137,7 +137,7 @@ impl CallerEnvironment {
         for Variable { name, value } in requested {
             let value = value
                 .clone()
-                .or_else(|| env::var_os(format!("{HIDDEN_VALUE_VAR_PREFIX}{name}")))
+                .or_else(|| env::var_os(format!("{RELOCATED_ENV_VAR_PREFIX}{name}")))
                 .or_else(|| env::var_os(name));
             values.push((name.into(), value.ok_or(name.as_str())?));
         }
@@ -170,14 +170,14 @@ impl CallerEnvironment {
 
     /// Limits each library to `cpus` threads, unless the user has chosen its number.
     fn thread_count_variables(&self, cpus: u16) -> Vec<(OsString, OsString)> {
-        let users_value = |name: &str| {
+        let caller_env_value = |name: &str| {
             let mut variables = self.inherited.iter().chain(&self.requested);
             variables.rfind(|(key, _)| key == name).map(|(_, value)| value.clone())
         };
-        let has_openmp_count = users_value(THREAD_COUNT_VARS[0].0).is_some();
-        let counts = THREAD_COUNT_VARS.into_iter().filter_map(|(name, follows_openmp)| {
-            let default = || (!(follows_openmp && has_openmp_count)).then(|| cpus.to_string().into());
-            Some((name.into(), users_value(name).or_else(default)?))
+        let is_omp_num_threads_set = caller_env_value(THREAD_COUNT_VARS[0].0).is_some();
+        let counts = THREAD_COUNT_VARS.into_iter().filter_map(|(name, falls_back_to_openmp)| {
+            let default = || (!(falls_back_to_openmp && is_omp_num_threads_set)).then(|| cpus.to_string().into());
+            Some((name.into(), caller_env_value(name).or_else(default)?))
         });
         counts.chain([(CPUS_VAR.into(), cpus.to_string().into())]).collect()
     }
@@ -200,10 +200,11 @@ pub(crate) fn working_directory(chdir: Option<&Path>) -> io::Result<PathBuf> {
     if let Some(absolute) = chdir.filter(|path| path.is_absolute()) {
         return Ok(absolute.to_owned());
     }
-    let identity = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
-    let is_current = |path: &PathBuf| path.is_absolute() && identity(path) == identity(Path::new("."));
+    let device_and_inode = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
+    let is_current_dir =
+        |path: &PathBuf| path.is_absolute() && device_and_inode(path) == device_and_inode(Path::new("."));
     let mut working_directory =
-        env::var_os("PWD").map(PathBuf::from).filter(is_current).map_or_else(env::current_dir, Ok)?;
+        env::var_os("PWD").map(PathBuf::from).filter(is_current_dir).map_or_else(env::current_dir, Ok)?;
     working_directory.extend(chdir);
     Ok(working_directory)
 }

@@ -9,7 +9,7 @@ use super::liveness::{HostMonitor, Liveness};
 use super::plan::{JobPlan, PlacedJob};
 use super::ranks;
 use super::remote::{JobNotice, JobOutcome, RemoteJob};
-use super::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailureTracker};
+use super::retry::{FAILED_LOGINS_MAX, StartFailure, StartFailureTracker};
 use super::signals::SignalRelay;
 use super::status::{JobStatus, describe_signal, io_failure, print_notice};
 use super::streams::Streams;
@@ -45,9 +45,9 @@ pub(crate) trait LaunchObserver {
 }
 
 /// Observes a job whose caller stays.
-pub(crate) struct Attached;
+pub(crate) struct NoopLaunchObserver;
 
-impl LaunchObserver for Attached {
+impl LaunchObserver for NoopLaunchObserver {
     fn permit_start(&self, _: &[HostView], _: Option<HostProcess>) -> bool {
         true
     }
@@ -70,12 +70,12 @@ pub(crate) fn run(
 ) -> Result<JobStatus, Failure> {
     let monitor = Arc::new(HostMonitor::new(launcher.query.clone()));
     let (mut start_failures, mut failed_logins) = (StartFailureTracker::default(), Vec::<Failure>::new());
-    let mut missing_directories = Vec::<Failure>::new();
+    let mut missing_dir_failures = Vec::<Failure>::new();
     loop {
         for (host, failure) in observer.refused_logins() {
             if !failed_logins.contains(&failure) {
                 failed_logins.push(failure.clone());
-                if failed_logins.len() >= MAX_FAILED_LOGINS {
+                if failed_logins.len() >= FAILED_LOGINS_MAX {
                     launcher.cancel_reservations(&mut reserver);
                     return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
                 }
@@ -87,7 +87,7 @@ pub(crate) fn run(
             Err(failure) if failed_logins.contains(&failure) => {
                 return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
             }
-            Err(failure) if missing_directories.contains(&failure) => {
+            Err(failure) if missing_dir_failures.contains(&failure) => {
                 return Ok(JobStatus { code: Exit::WrapperFailed as i32, failure: Some(failure) });
             }
             result => result?,
@@ -120,11 +120,11 @@ pub(crate) fn run(
         let has_run = matches!(outcome, JobOutcome::Detached)
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
-        let is_stale = matches!(outcome, JobOutcome::StaleConnection);
+        let is_stale_connection = matches!(outcome, JobOutcome::StaleConnection);
         // Nobody sees a detached job fail, so one host without the directory would use up the whole queue.
-        let may_find_directory = matches!(outcome, JobOutcome::Ended(JobEnd::NoDirectory(_)))
+        let should_try_another_host = matches!(outcome, JobOutcome::Ended(JobEnd::NoDirectory(_)))
             && plan.spec.detachment.is_some()
-            && missing_directories.len() + 1 < MAX_FAILED_LOGINS;
+            && missing_dir_failures.len() + 1 < FAILED_LOGINS_MAX;
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.
             JobOutcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
@@ -139,25 +139,29 @@ pub(crate) fn run(
             observer.record_refused_login(host.id, failure);
         }
         match (start_failure, status.failure.clone()) {
-            (_, Some(_)) if is_stale => {
-                launcher.reuse.iter_mut().for_each(|reuse| reuse.takes_idle_connections = false)
+            (_, Some(_)) if is_stale_connection => {
+                launcher.reuse.iter_mut().for_each(|reuse| reuse.should_reuse_idle_connections = false)
             }
-            (_, Some(failure)) if may_find_directory && signals.first_received_signal().is_none() => {
-                missing_directories.push(failure.clone());
+            (_, Some(failure)) if should_try_another_host && signals.first_received_signal().is_none() => {
+                missing_dir_failures.push(failure.clone());
                 launcher.exclude_host(host.id, failure);
             }
             (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
                 launcher.postpone_host(host.id, failure)
             }
-            (Some(StartFailure::NoPeermon), Some(failure)) => launcher.exclude_host(host.id, failure),
-            (Some(_), Some(failure)) if is_failed_login && failed_logins.len() + 1 < MAX_FAILED_LOGINS => {
+            (Some(StartFailure::NoUsablePeermon), Some(failure)) => launcher.exclude_host(host.id, failure),
+            (Some(_), Some(failure)) if is_failed_login && failed_logins.len() + 1 < FAILED_LOGINS_MAX => {
                 failed_logins.push(failure.clone());
                 launcher.exclude_host(host.id, failure);
             }
             _ => {
                 // An older supervisor never takes over a grant without GPUs. That of a detached job is never older.
-                let may_be_unheld = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
-                if reserver.host_count() > 1 || !has_run || may_be_unheld || signals.first_received_signal().is_some() {
+                let may_have_orphaned_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
+                if reserver.host_count() > 1
+                    || !has_run
+                    || may_have_orphaned_grant
+                    || signals.first_received_signal().is_some()
+                {
                     launcher.cancel_reservations(&mut reserver);
                 }
                 return Ok(status);
@@ -168,7 +172,7 @@ pub(crate) fn run(
             if start_failures.record_and_classify_outcome(host.id, &outcome) == Some(StartFailure::Refused) {
                 let status = JobStatus::from_outcome(outcome, &host.name, &plan.spec);
                 status.failure.iter().for_each(|failure| observer.record_refused_login(host.id, failure));
-                let Some(failure) = status.failure.clone().filter(|_| failed_logins.len() + 1 < MAX_FAILED_LOGINS)
+                let Some(failure) = status.failure.clone().filter(|_| failed_logins.len() + 1 < FAILED_LOGINS_MAX)
                 else {
                     launcher.cancel_reservations(&mut reserver);
                     return Ok(status);
@@ -188,10 +192,10 @@ fn status_for_killed_job(plan: &JobPlan, host: &HostView, signal: i32, received:
     if let Some(received) = received.filter(|_| signal == Signal::SIGKILL as i32) {
         message += &format!(", because it was still running {:?} after {received} (--grace)", plan.spec.grace);
     }
-    let was_signal_announced = received.is_some_and(|received| received as i32 == signal);
+    let was_signal_already_reported = received.is_some_and(|received| received as i32 == signal);
     JobStatus {
         code: signal.saturating_add(128),
-        failure: (!was_signal_announced).then(|| Failure::new(Exit::Failed, message, "")),
+        failure: (!was_signal_already_reported).then(|| Failure::new(Exit::Failed, message, "")),
     }
 }
 
@@ -233,7 +237,7 @@ pub(super) fn wait_for_job(
         JobNotice::Owner(process) => owner = Some(process),
         JobNotice::Ready(port) => on_ready(port, owner.take()),
         JobNotice::Started => has_started = true,
-        JobNotice::Overdue => match monitor.host_liveness(host.id, chosen_at) {
+        JobNotice::HeartbeatOverdue => match monitor.host_liveness(host.id, chosen_at) {
             Liveness::Up => has_warned = false,
             // The host may only be cut off, and then a running job survives.
             Liveness::Down if has_started && !std::mem::replace(&mut has_warned, true) => {
@@ -248,11 +252,11 @@ pub(super) fn wait_for_job(
             Liveness::Rebooted => handle.report_reboot(),
         },
         // Ctrl-C must work locally while the host cannot receive it.
-        JobNotice::Silent => {
+        JobNotice::ContactLost => {
             was_raw = terminal::leave_raw_mode();
             print_notice(&notice, &host.name, spec, console);
         }
-        JobNotice::Recovered if was_raw => {
+        JobNotice::ContactRestored if was_raw => {
             print_notice(&notice, &host.name, spec, console);
             terminal::enter_raw_mode();
         }

@@ -8,7 +8,7 @@ use super::streams::{Streams, write_blocking};
 use crate::model::HostName;
 
 /// A longer line is split.
-const MAX_LINE_BYTES: usize = 1 << 20;
+const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// How much of the end of a stream is remembered.
 const TAIL_BYTES: usize = 4 << 10;
@@ -96,19 +96,19 @@ impl LineBuffer {
     fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.recent_bytes.extend(bytes);
         self.recent_bytes.drain(..self.recent_bytes.len().saturating_sub(TAIL_BYTES));
-        let mut complete = Vec::new();
+        let mut complete_lines = Vec::new();
         for piece in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
             if self.partial_line.ends_with(b"\r") && piece != b"\n" {
-                self.flush_labelled_line(&mut complete);
+                self.flush_labelled_line(&mut complete_lines);
             }
             self.partial_line.extend(piece);
             if piece.ends_with(b"\n") {
-                self.flush_labelled_line(&mut complete);
-            } else if self.partial_line.len() > MAX_LINE_BYTES {
-                complete.extend(self.finish());
+                self.flush_labelled_line(&mut complete_lines);
+            } else if self.partial_line.len() > LINE_BYTES_MAX {
+                complete_lines.extend(self.finish());
             }
         }
-        complete
+        complete_lines
     }
 
     fn finish(&mut self) -> Vec<u8> {
@@ -149,8 +149,8 @@ mod tests {
     #[test]
     fn line_longer_than_the_limit_is_split() {
         let mut lines = LineBuffer::default();
-        assert!(lines.push(&vec![b'x'; MAX_LINE_BYTES]).is_empty());
-        assert_eq!(lines.push(b"x").len(), MAX_LINE_BYTES + 2);
+        assert!(lines.push(&vec![b'x'; LINE_BYTES_MAX]).is_empty());
+        assert_eq!(lines.push(b"x").len(), LINE_BYTES_MAX + 2);
         assert_eq!(lines.last_lines().concat().len(), TAIL_BYTES);
     }
 }

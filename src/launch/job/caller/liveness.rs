@@ -37,10 +37,10 @@ impl HostMonitor {
             (client.and_then(|mut client| client.hosts()).map(|table| table.hosts).unwrap_or_default(), clock::now())
         });
         // Uptimes are rounded down and travel with a delay.
-        let job_seconds = fetched_at.since(chosen_at).as_secs().saturating_sub(2);
+        let job_age_seconds = fetched_at.since(chosen_at).as_secs().saturating_sub(2);
         match hosts.iter().find(|view| view.id == host) {
             Some(view) if !view.state.is_available() => Liveness::Down,
-            Some(view) if view.uptime_seconds.is_some_and(|uptime| uptime < job_seconds) => Liveness::Rebooted,
+            Some(view) if view.uptime_seconds.is_some_and(|uptime| uptime < job_age_seconds) => Liveness::Rebooted,
             _ => Liveness::Up,
         }
     }

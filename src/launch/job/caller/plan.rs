@@ -18,7 +18,7 @@ use crate::facts::Gpus;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{Detachment, JobRole, JobSpec};
-use crate::launch::job::ticket::{ReservationTicket, requested_job};
+use crate::launch::job::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
 use crate::model::job::{HeldJob, JobId, JobRequest};
@@ -38,11 +38,11 @@ pub(crate) struct JobPlan {
     /// Whether several logins run at once, so that their prompts would compete for the terminal.
     pub has_concurrent_logins: bool,
     /// Whether the user may be watching the job's output, on a terminal or in a log.
-    pub is_output_live: bool,
+    pub needs_unbuffered_output: bool,
     /// Whether to name the host when the command has started.
     pub prints_host_name: bool,
     /// Whether the user has been told that a job gets only the minimal environment.
-    pub has_warned_of_minimal_env: AtomicBool,
+    pub has_shown_minimal_env_notice: AtomicBool,
     pub console: Console,
 }
 
@@ -70,29 +70,30 @@ impl JobPlan {
         let port_forwards =
             if matches!(role, JobRole::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
         let transport = Transport::new(ssh, config, pooled, port_forwards, self.has_concurrent_logins);
-        let inheritance = self.inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
-        let mut variables = self.context.variables(inheritance, self.request.resources.cpus);
-        if self.is_output_live && self.spec.terminal.is_none() {
+        let env_inheritance = self.env_inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
+        let mut variables = self.context.variables(env_inheritance, self.request.resources.cpus);
+        if self.needs_unbuffered_output && self.spec.terminal.is_none() {
             // Python would buffer its output, because it sees a pipe.
             variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
         }
         if let Some(terminal_type) = env::var_os("TERM").filter(|_| self.spec.terminal.is_some()) {
             variables.insert(0, ("TERM".into(), terminal_type));
         }
-        let (daemon, job) = (DaemonLocator::new(host.id, &self.daemon), HeldJob { id, ..requested_job(&self.request) });
+        let (daemon, job) =
+            (DaemonLocator::new(host.id, &self.daemon), HeldJob { id, ..held_job_from_request(&self.request) });
         let ticket = ReservationTicket::new(daemon.clone(), job, grant, self.gpus_by_uuid);
         let (ticket, ticket_without_gpus) = if ticket.has_gpus() { (Some(ticket), None) } else { (None, Some(ticket)) };
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
         let has_gpus = Gpus::from_host_including_unusable(&host).is_some_and(|gpus| !gpus.list.is_empty());
-        let hides_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
+        let should_hide_reserved_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
         let mut spec = JobSpec {
             variables,
             ticket,
             ticket_without_gpus,
             role,
-            process: (inheritance == EnvInheritance::All).then_some(self.context.process),
-            hide_reserved_gpus: hides_gpus.then_some(daemon),
+            process: (env_inheritance == EnvInheritance::All).then_some(self.context.process),
+            hide_reserved_gpus: should_hide_reserved_gpus.then_some(daemon),
             ..self.spec.clone()
         };
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
@@ -103,7 +104,7 @@ impl JobPlan {
     }
 
     /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
-    fn inheritance(
+    fn env_inheritance(
         &self,
         host: &HostView,
         is_name_trusted: bool,
@@ -122,7 +123,7 @@ impl JobPlan {
             (Export::Auto, None) if matches!(role, JobRole::Worker { .. }) => return EnvInheritance::SearchPaths,
             (Export::Auto, None) => return EnvInheritance::All,
         };
-        if !self.has_warned_of_minimal_env.swap(true, Ordering::Relaxed) {
+        if !self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) {
             self.console.info(format_args!(
                 "passing only a minimal environment, because {reason}; use --export all to pass everything"
             ));
@@ -145,10 +146,13 @@ impl PlacedJob {
             (ticket.is_some_and(|ticket| ticket.time_limit_seconds().is_some()), "enforce --time"),
         ];
         let on_start = move |version, job: JobHandle| {
-            let unsupported: Vec<_> =
+            let unsupported_features: Vec<_> =
                 protocol_v2_features.iter().filter(|(is_used, _)| *is_used).map(|(_, text)| *text).collect();
-            if version < 2 && !unsupported.is_empty() {
-                console.warn(format_args!("{host} has an older peermon, which cannot {}", unsupported.join(" or ")));
+            if version < 2 && !unsupported_features.is_empty() {
+                console.warn(format_args!(
+                    "{host} has an older peermon, which cannot {}",
+                    unsupported_features.join(" or ")
+                ));
             }
             start_message.inspect(|text| console.info(text));
             if version >= 2 && has_terminal {

@@ -63,13 +63,13 @@ pub(super) fn run(
 fn start_rank(
     rank: usize,
     placed: PlacedJob,
-    label_output: bool,
+    should_label_output: bool,
     events: Sender<Event>,
     monitor: Arc<HostMonitor>,
     console: Console,
 ) -> io::Result<JobHandle> {
     let output = LabelledOutput::new(&placed.host.name, false);
-    let job = placed.start(if label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
+    let job = placed.start(if should_label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
     let handle = job.handle();
     thread::spawn(move || {
         let outcome = foreground::wait_for_job(job, &placed, &monitor, &console, |port, owner| {
@@ -88,13 +88,13 @@ fn supervise_ranks(
     console: &Console,
 ) -> Vec<(usize, JobOutcome)> {
     let stop_all = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
-    let (mut not_ready, mut running) = (jobs.len(), jobs.len());
+    let (mut unready_rank_count, mut running_rank_count) = (jobs.len(), jobs.len());
     let (mut port, mut failures, mut has_started, mut is_stopping) = (None, Vec::new(), false, false);
-    while running > 0 {
+    while running_rank_count > 0 {
         match events.recv().expect("the caller has a sender") {
             Event::Ready(offered_port, owner) => {
-                (not_ready, port) = (not_ready - 1, port.or(offered_port));
-                if let Some(port) = port.filter(|_| not_ready == 0 && !is_stopping) {
+                (unready_rank_count, port) = (unready_rank_count - 1, port.or(offered_port));
+                if let Some(port) = port.filter(|_| unready_rank_count == 0 && !is_stopping) {
                     has_started = observer.permit_start(hosts, owner);
                     if has_started {
                         jobs.iter().for_each(|job| job.start(port));
@@ -107,13 +107,13 @@ fn supervise_ranks(
             Event::Signal(signal) => {
                 is_stopping = true;
                 stop_all(signal);
-                if not_ready > 0 {
+                if unready_rank_count > 0 {
                     failures.insert(0, (0, JobOutcome::Cancelled(signal)));
                 }
             }
-            Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running -= 1,
+            Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running_rank_count -= 1,
             Event::Finished(rank, outcome) => {
-                running -= 1;
+                running_rank_count -= 1;
                 if !std::mem::replace(&mut is_stopping, true) && jobs.len() > 1 {
                     stop_all(Signal::SIGTERM);
                     let report_failure = |description: String| {
@@ -128,9 +128,9 @@ fn supervise_ranks(
                     }
                 }
                 // This rank never started, but others may have, so the job must not be repeated.
-                let is_too_late =
+                let is_unsafe_to_retry =
                     has_started && matches!(outcome, JobOutcome::Interrupted | JobOutcome::StaleConnection);
-                failures.push((rank, if is_too_late { JobOutcome::Disconnected } else { outcome }));
+                failures.push((rank, if is_unsafe_to_retry { JobOutcome::Disconnected } else { outcome }));
             }
         }
     }
@@ -150,7 +150,7 @@ mod tests {
                 assert!(sender.send(event).is_ok());
             }
             let jobs = [JobHandle::disconnected(), JobHandle::disconnected()];
-            supervise_ranks(&jobs, &[], &events, &foreground::Attached, &Console::new("test")).remove(0).1
+            supervise_ranks(&jobs, &[], &events, &foreground::NoopLaunchObserver, &Console::new("test")).remove(0).1
         };
         assert!(matches!(first_outcome(None), JobOutcome::Interrupted));
         assert!(matches!(first_outcome(Some(Event::Ready(None, None))), JobOutcome::Disconnected));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crossbeam::atomic::AtomicCell;
 use crossbeam::channel::Sender;
 
-use super::bootstrap::NOT_FOUND_MARKER;
+use super::bootstrap::PEERMON_NOT_FOUND_MARKER;
 use super::remote::{Event, JobNotice, JobOutcome};
 use super::streams::{SharedWriter, lock_and_write};
 use crate::launch::job::frames::{self, SUPERVISOR_BANNER, SupervisorMessage};
@@ -14,26 +14,26 @@ use crate::model::Timestamp;
 use crate::os::clock;
 
 /// Longest line of shell startup output that is searched for the greeting.
-const MAX_LINE_BYTES: u64 = 1 << 20;
+const LINE_BYTES_MAX: u64 = 1 << 20;
 
 /// What the reader did last. It is shared, because an event for each frame would wake another thread.
 #[derive(Clone, Copy)]
 pub(super) struct ReaderActivity {
-    pub last_contact: Timestamp,
+    pub last_contact_time: Timestamp,
     /// A slow consumer of the output can block the reader for any length of time.
     pub is_writing: bool,
 }
 
 impl ReaderActivity {
-    pub fn contact() -> Self {
-        Self { last_contact: clock::now(), is_writing: false }
+    pub fn contacted_now() -> Self {
+        Self { last_contact_time: clock::now(), is_writing: false }
     }
 }
 
 pub(super) struct SupervisorMessageReader {
     pub activity: Arc<AtomicCell<ReaderActivity>>,
     pub events: Sender<Event>,
-    pub input_ready_sender: Sender<()>,
+    pub input_request_sender: Sender<()>,
     pub output: SharedWriter,
     pub stderr_writer: SharedWriter,
 }
@@ -48,14 +48,14 @@ impl SupervisorMessageReader {
     }
 
     fn read_supervisor_messages(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) -> JobOutcome {
-        self.activity.store(ReaderActivity::contact());
-        let _ = self.events.send(Event::Greeted);
+        self.activity.store(ReaderActivity::contacted_now());
+        let _ = self.events.send(Event::BannerReceived);
         let (mut version, mut on_start) = (1, Some(on_start));
         let notify = |notice| drop(self.events.send(Event::JobNotice(notice)));
         while let Ok(report) = frames::read(&mut ssh) {
             match report {
                 SupervisorMessage::Heartbeat => {}
-                SupervisorMessage::WantInput => drop(self.input_ready_sender.send(())),
+                SupervisorMessage::WantInput => drop(self.input_request_sender.send(())),
                 SupervisorMessage::Stdout(bytes) => self.write(&self.output, &bytes),
                 SupervisorMessage::Stderr(bytes) => self.write(&self.stderr_writer, &bytes),
                 SupervisorMessage::Warning(text) => notify(JobNotice::Warning(text)),
@@ -64,7 +64,7 @@ impl SupervisorMessageReader {
                 SupervisorMessage::Detached => return JobOutcome::Detached,
                 SupervisorMessage::Version(announced) => {
                     version = announced;
-                    let _ = self.events.send(Event::AwaitsPermission);
+                    let _ = self.events.send(Event::AwaitingStartCommand);
                 }
                 SupervisorMessage::Started => {
                     if let Some(on_start) = on_start.take() {
@@ -75,7 +75,7 @@ impl SupervisorMessageReader {
                 SupervisorMessage::Leaving(reason) => notify(JobNotice::Leaving(reason)),
                 SupervisorMessage::Ended(end) => return JobOutcome::Ended(end),
             }
-            self.activity.store(ReaderActivity::contact());
+            self.activity.store(ReaderActivity::contacted_now());
         }
         JobOutcome::Disconnected
     }
@@ -84,13 +84,13 @@ impl SupervisorMessageReader {
     fn wait_for_supervisor_banner(&self, ssh: &mut impl BufRead) -> Result<(), Event> {
         loop {
             let mut line = Vec::new();
-            if ssh.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).unwrap_or(0) == 0 {
+            if ssh.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).unwrap_or(0) == 0 {
                 return Err(Event::LoginFailed);
             }
             if line.trim_ascii_end().ends_with(SUPERVISOR_BANNER.as_bytes()) {
                 return Ok(());
             }
-            if line.trim_ascii_end().ends_with(NOT_FOUND_MARKER.as_bytes()) {
+            if line.trim_ascii_end().ends_with(PEERMON_NOT_FOUND_MARKER.as_bytes()) {
                 return Err(Event::Finished(JobOutcome::NoSupervisor));
             }
             let _ = lock_and_write(&self.stderr_writer, &line);
@@ -98,7 +98,7 @@ impl SupervisorMessageReader {
     }
 
     fn write(&self, writer: &SharedWriter, bytes: &[u8]) {
-        self.activity.store(ReaderActivity { is_writing: true, ..ReaderActivity::contact() });
+        self.activity.store(ReaderActivity { is_writing: true, ..ReaderActivity::contacted_now() });
         if let Err(error) = lock_and_write(writer, bytes) {
             let _ = self.events.send(Event::StreamFailed(error));
         }

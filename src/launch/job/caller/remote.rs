@@ -26,10 +26,10 @@ use crate::os::clock;
 use crate::scheduler::reservation::ledger::JOB_START_TIMEOUT;
 
 /// The user is warned after this long without contact.
-pub(crate) const NO_RESPONSE_WARNING_AFTER: Duration = Duration::from_secs(15);
+pub(crate) const NO_RESPONSE_WARNING_DELAY: Duration = Duration::from_secs(15);
 
 /// After this long without contact, gossip that the host is down is believed.
-const HEARTBEAT_OVERDUE_AFTER: Duration = Duration::from_secs(3);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time beyond `lost_after` for a worker's login. Other jobs may prompt for a password, and get much longer.
 const WORKER_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,12 +50,12 @@ const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) enum JobNotice {
     Warning(String),
-    /// The login has taken [`NO_RESPONSE_WARNING_AFTER`].
+    /// The login has taken [`NO_RESPONSE_WARNING_DELAY`].
     SlowLogin,
-    Silent,
-    Recovered,
+    ContactLost,
+    ContactRestored,
     /// Repeated while heartbeats are missing. See [`JobHandle::report_host_down`].
-    Overdue,
+    HeartbeatOverdue,
     /// The supervisor that will keep a detached job.
     Owner(HostProcess),
     /// The rank or detached job awaits [`JobHandle::start`]. The first rank offers a free port.
@@ -76,7 +76,7 @@ pub(crate) enum JobOutcome {
     NotConnected {
         code: Option<i32>,
         error: LoginError,
-        ssh_could_prompt_user: bool,
+        was_ssh_prompt_allowed: bool,
     },
     /// The connection broke after the login, but before the command was allowed to start.
     Interrupted,
@@ -95,15 +95,15 @@ pub(crate) enum JobOutcome {
 }
 
 pub(super) enum Event {
-    Greeted,
+    BannerReceived,
     /// The supervisor will not start the command without [`ControlMessage::Start`].
-    AwaitsPermission,
+    AwaitingStartCommand,
     /// ssh ended before the supervisor greeted.
     LoginFailed,
     JobNotice(JobNotice),
     Send(ControlMessage),
     /// Ends the wait with this outcome, if the connection is silent too.
-    GiveUp(JobOutcome),
+    AbandonIfUnresponsive(JobOutcome),
     /// Ends the wait if the connection is silent and the command cannot have started.
     AbandonLogin,
     StreamFailed(io::Error),
@@ -149,12 +149,12 @@ impl JobHandle {
 
     /// Gives the job up, unless its connection shows that the host is alive.
     pub fn report_host_down(&self) {
-        let _ = self.0.send(Event::GiveUp(JobOutcome::HostDown));
+        let _ = self.0.send(Event::AbandonIfUnresponsive(JobOutcome::HostDown));
     }
 
     /// Like [`JobHandle::report_host_down`], for a host that has rebooted since the job started.
     pub(super) fn report_reboot(&self) {
-        let _ = self.0.send(Event::GiveUp(JobOutcome::Rebooted));
+        let _ = self.0.send(Event::AbandonIfUnresponsive(JobOutcome::Rebooted));
     }
 }
 
@@ -166,12 +166,12 @@ pub(crate) struct RemoteJob {
     events: Receiver<Event>,
     control_sender: Sender<ControlMessage>,
     /// Taken when the supervisor has greeted. Until then, shell startup files could consume what is sent.
-    unopened_control_channel: Option<(PipeWriter, Receiver<ControlMessage>)>,
+    pending_control_channel: Option<(PipeWriter, Receiver<ControlMessage>)>,
     reader_activity: Arc<AtomicCell<ReaderActivity>>,
     ssh_messages: SshMessages,
-    ssh_could_prompt_user: bool,
+    was_ssh_prompt_allowed: bool,
     /// Whether the command is known not to have started, although the supervisor has greeted.
-    awaits_start_permission: bool,
+    is_awaiting_start_command: bool,
 }
 
 impl RemoteJob {
@@ -183,38 +183,38 @@ impl RemoteJob {
         on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
         let (ssh, SessionStreams { stdin, stdout, stderr }) = transport.spawn_supervisor_over_ssh(&spec)?;
-        let ((sender, events), (control_sender, queued)) = (channel::unbounded(), channel::unbounded());
-        let (permit_sender, permits) = channel::unbounded();
+        let ((sender, events), (control_sender, control_receiver)) = (channel::unbounded(), channel::unbounded());
+        let (input_request_tx, input_requests) = channel::unbounded();
         let Streams { input, is_terminal, output, stderr_writer: errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
         let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt);
-        let reader_activity = Arc::new(AtomicCell::new(ReaderActivity::contact()));
+        let reader_activity = Arc::new(AtomicCell::new(ReaderActivity::contacted_now()));
         let reader = SupervisorMessageReader {
             activity: Arc::clone(&reader_activity),
             events: sender.clone(),
-            input_ready_sender: permit_sender,
+            input_request_sender: input_request_tx,
             output,
             stderr_writer: errors,
         };
         let handle = JobHandle(sender.clone());
         thread::spawn(move || reader.run(BufReader::new(stdout), |version| on_start(version, handle)));
-        let (input_outbox, input_events) = (control_sender.clone(), sender.clone());
+        let (input_control_sender, input_event_sender) = (control_sender.clone(), sender.clone());
         thread::spawn(move || {
-            if let Err(error) = forward_input(input, is_terminal, &permits, &input_outbox) {
-                let _ = input_events.send(Event::StreamFailed(error));
+            if let Err(error) = forward_input(input, is_terminal, &input_requests, &input_control_sender) {
+                let _ = input_event_sender.send(Event::StreamFailed(error));
             }
         });
         Ok(Self {
             ssh,
-            awaits_start_permission: needs_explicit_start(&spec),
+            is_awaiting_start_command: needs_explicit_start(&spec),
             spec,
             sender,
             events,
             control_sender,
-            unopened_control_channel: Some((stdin, queued)),
+            pending_control_channel: Some((stdin, control_receiver)),
             reader_activity,
             ssh_messages,
-            ssh_could_prompt_user: transport.may_prompt,
+            was_ssh_prompt_allowed: transport.may_prompt,
         })
     }
 
@@ -243,7 +243,7 @@ impl RemoteJob {
             Some(outcome) => outcome,
             None => {
                 let error = LoginError::from_messages(&self.ssh_messages.text());
-                JobOutcome::NotConnected { code, error, ssh_could_prompt_user: self.ssh_could_prompt_user }
+                JobOutcome::NotConnected { code, error, was_ssh_prompt_allowed: self.was_ssh_prompt_allowed }
             }
         };
         // A network error becomes part of peermon's own message, and a cancelled login's errors would mislead.
@@ -256,32 +256,34 @@ impl RemoteJob {
 
     /// Returns `None` if ssh has ended before the supervisor greeted.
     fn monitor_until_job_ends(&mut self, mut notify: impl FnMut(JobNotice)) -> Option<JobOutcome> {
-        let mut is_silent = false;
+        let mut is_contact_lost = false;
         let (mut stop, mut failure): (Option<(Signal, Timestamp)>, _) = (None, None);
         let outcome = loop {
             let (event, now) = (self.events.recv_timeout(NO_RESPONSE_POLL_INTERVAL), clock::now());
-            let ReaderActivity { last_contact, is_writing } = self.reader_activity.load();
-            let is_overdue = !is_writing && now.since(last_contact) >= HEARTBEAT_OVERDUE_AFTER;
+            let ReaderActivity { last_contact_time, is_writing } = self.reader_activity.load();
+            let is_heartbeat_overdue = !is_writing && now.since(last_contact_time) >= HEARTBEAT_TIMEOUT;
             match event {
                 Ok(Event::LoginFailed) => return None,
-                Ok(Event::Greeted) => {
-                    is_silent = false;
+                Ok(Event::BannerReceived) => {
+                    is_contact_lost = false;
                     self.open_control_channel();
                 }
-                Ok(Event::AwaitsPermission) => self.awaits_start_permission = true,
+                Ok(Event::AwaitingStartCommand) => self.is_awaiting_start_command = true,
                 Ok(Event::JobNotice(JobNotice::Ready(_))) if !needs_explicit_start(&self.spec) => {
                     self.send(ControlMessage::Start(0));
                 }
                 Ok(Event::JobNotice(notice)) => notify(notice),
                 Ok(Event::Send(message)) => self.send(message),
-                Ok(Event::GiveUp(outcome)) if is_overdue => break outcome,
-                Ok(Event::AbandonLogin) if is_overdue && self.cannot_have_started() => break JobOutcome::Interrupted,
-                Err(_) if is_overdue => notify(JobNotice::Overdue),
+                Ok(Event::AbandonIfUnresponsive(outcome)) if is_heartbeat_overdue => break outcome,
+                Ok(Event::AbandonLogin) if is_heartbeat_overdue && self.is_known_not_started() => {
+                    break JobOutcome::Interrupted;
+                }
+                Err(_) if is_heartbeat_overdue => notify(JobNotice::HeartbeatOverdue),
                 Ok(Event::StreamFailed(error)) if failure.is_none() => {
                     failure = Some(error);
                     self.handle().stop(Signal::SIGTERM);
                 }
-                Ok(Event::Stop(signal)) if self.unopened_control_channel.is_some() => {
+                Ok(Event::Stop(signal)) if self.pending_control_channel.is_some() => {
                     break JobOutcome::Cancelled(signal);
                 }
                 Ok(Event::Stop(signal)) => {
@@ -289,41 +291,41 @@ impl RemoteJob {
                     stop.get_or_insert((signal, now));
                 }
                 Ok(Event::Finished(outcome)) => break outcome,
-                Ok(Event::StreamFailed(_) | Event::GiveUp(_) | Event::AbandonLogin) | Err(_) => {}
+                Ok(Event::StreamFailed(_) | Event::AbandonIfUnresponsive(_) | Event::AbandonLogin) | Err(_) => {}
             }
-            let silence = if is_writing { Duration::ZERO } else { now.since(last_contact) };
-            let is_logging_in = self.unopened_control_channel.is_some();
+            let time_since_contact = if is_writing { Duration::ZERO } else { now.since(last_contact_time) };
+            let is_logging_in = self.pending_control_channel.is_some();
             if let Some((signal, stopped_at)) = stop {
                 let is_stop_confirmation_overdue = now.since(stopped_at) >= self.spec.grace + STOP_CONFIRM_TIMEOUT;
                 if is_writing
                     && (is_stop_confirmation_overdue
-                        || now.since(stopped_at.max(last_contact)) >= STALLED_OUTPUT_TIMEOUT)
+                        || now.since(stopped_at.max(last_contact_time)) >= STALLED_OUTPUT_TIMEOUT)
                 {
                     break JobOutcome::Cancelled(signal);
                 } else if is_stop_confirmation_overdue {
-                    break if self.awaits_start_permission {
+                    break if self.is_awaiting_start_command {
                         JobOutcome::Cancelled(signal)
                     } else {
                         JobOutcome::TimedOut
                     };
                 }
             }
-            if silence >= if is_logging_in { self.login_timeout() } else { self.spec.lost_after } {
+            if time_since_contact >= if is_logging_in { self.login_timeout() } else { self.spec.lost_after } {
                 break if is_logging_in { JobOutcome::LoginTimedOut } else { JobOutcome::TimedOut };
             }
-            if is_silent != (silence >= NO_RESPONSE_WARNING_AFTER) {
-                is_silent = !is_silent;
-                notify(match (is_logging_in, is_silent) {
+            if is_contact_lost != (time_since_contact >= NO_RESPONSE_WARNING_DELAY) {
+                is_contact_lost = !is_contact_lost;
+                notify(match (is_logging_in, is_contact_lost) {
                     (true, _) => JobNotice::SlowLogin,
-                    (false, true) => JobNotice::Silent,
-                    (false, false) => JobNotice::Recovered,
+                    (false, true) => JobNotice::ContactLost,
+                    (false, false) => JobNotice::ContactRestored,
                 });
             }
         };
         Some(match (failure, outcome) {
             (Some(error), _) => JobOutcome::StreamFailed(error),
             (None, JobOutcome::Disconnected | JobOutcome::TimedOut | JobOutcome::HostDown | JobOutcome::Rebooted)
-                if self.cannot_have_started() =>
+                if self.is_known_not_started() =>
             {
                 JobOutcome::Interrupted
             }
@@ -331,31 +333,31 @@ impl RemoteJob {
         })
     }
 
-    fn cannot_have_started(&self) -> bool {
-        self.awaits_start_permission || self.unopened_control_channel.is_some()
+    fn is_known_not_started(&self) -> bool {
+        self.is_awaiting_start_command || self.pending_control_channel.is_some()
     }
 
     fn send(&mut self, message: ControlMessage) {
-        self.awaits_start_permission &= !matches!(message, ControlMessage::Start(_));
+        self.is_awaiting_start_command &= !matches!(message, ControlMessage::Start(_));
         let _ = self.control_sender.send(message);
     }
 
     fn login_timeout(&self) -> Duration {
-        let extra = match self.spec.role {
+        let login_allowance = match self.spec.role {
             JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
             JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };
-        self.spec.lost_after + extra
+        self.spec.lost_after + login_allowance
     }
 
     fn open_control_channel(&mut self) {
-        let Some((mut ssh, queued)) = self.unopened_control_channel.take() else { return };
+        let Some((mut ssh, control_receiver)) = self.pending_control_channel.take() else { return };
         self.ssh_messages.print_deferred_messages();
         let spec = self.spec.clone();
         thread::spawn(move || -> io::Result<()> {
             frames::write(&mut ssh, &spec)?;
             loop {
-                match queued.recv_timeout(HEARTBEAT_INTERVAL) {
+                match control_receiver.recv_timeout(HEARTBEAT_INTERVAL) {
                     Err(RecvTimeoutError::Disconnected) => return Ok(()),
                     message => frames::write(&mut ssh, &message.unwrap_or(ControlMessage::Heartbeat))?,
                 }

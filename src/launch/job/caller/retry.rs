@@ -9,13 +9,13 @@ use crate::launch::ssh::login_error::LoginError;
 use crate::model::NodeId;
 
 /// Logins that may fail before a command gives up. A wrong password must not be tried on every host.
-pub(crate) const MAX_FAILED_LOGINS: usize = 3;
+pub(crate) const FAILED_LOGINS_MAX: usize = 3;
 
 /// How often a host may close the connection without a reason before that counts as a refusal.
-const MAX_UNEXPLAINED_DISCONNECTS: u32 = 2;
+const UNEXPLAINED_DISCONNECTS_MAX: u32 = 2;
 
 /// How often a host that gossip reports as up may fail to hold its own grant. Each attempt outlasts a daemon restart.
-const MAX_FAILED_TAKEOVERS: u32 = 5;
+const HOLD_FAILURES_MAX: u32 = 5;
 
 /// Why a job is known not to have started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,16 +25,16 @@ pub(crate) enum StartFailure {
     /// The login was refused. Repeating it there could get the caller's host banned.
     Refused,
     /// The login hung.
-    Hung,
+    LoginHung,
     /// The host has no suitable peermon, or would not let it outlive the login.
-    NoPeermon,
+    NoUsablePeermon,
 }
 
 /// Classifies the outcomes of one command's jobs.
 #[derive(Default)]
 pub(crate) struct StartFailureTracker {
     unexplained_disconnects: BTreeMap<NodeId, u32>,
-    failed_takeovers: BTreeMap<NodeId, u32>,
+    hold_failures: BTreeMap<NodeId, u32>,
 }
 
 impl StartFailureTracker {
@@ -46,7 +46,7 @@ impl StartFailureTracker {
                 LoginError::Closed => {
                     let count = self.unexplained_disconnects.entry(host).or_default();
                     *count += 1;
-                    if *count <= MAX_UNEXPLAINED_DISCONNECTS { StartFailure::Temporary } else { StartFailure::Refused }
+                    if *count <= UNEXPLAINED_DISCONNECTS_MAX { StartFailure::Temporary } else { StartFailure::Refused }
                 }
                 _ => StartFailure::Refused,
             }),
@@ -54,15 +54,15 @@ impl StartFailureTracker {
                 Some(StartFailure::Temporary)
             }
             JobOutcome::Ended(JobEnd::NotReserved(_)) => {
-                let count = self.failed_takeovers.entry(host).or_default();
+                let count = self.hold_failures.entry(host).or_default();
                 *count += 1;
-                (*count <= MAX_FAILED_TAKEOVERS).then_some(StartFailure::Temporary)
+                (*count <= HOLD_FAILURES_MAX).then_some(StartFailure::Temporary)
             }
-            JobOutcome::LoginTimedOut => Some(StartFailure::Hung),
-            JobOutcome::NoSupervisor | JobOutcome::Ended(JobEnd::KilledAtLogout) => Some(StartFailure::NoPeermon),
+            JobOutcome::LoginTimedOut => Some(StartFailure::LoginHung),
+            JobOutcome::NoSupervisor | JobOutcome::Ended(JobEnd::KilledAtLogout) => Some(StartFailure::NoUsablePeermon),
             _ => {
                 self.unexplained_disconnects.remove(&host);
-                self.failed_takeovers.remove(&host);
+                self.hold_failures.remove(&host);
                 None
             }
         }
@@ -74,11 +74,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn losing_resources_never_counts_as_a_failure() {
+    fn job_is_always_retried_after_losing_race_for_resources() {
         let mut tracker = StartFailureTracker::default();
         let mut repeat = |end: fn(String) -> JobEnd| {
             let outcome = JobOutcome::Ended(end(String::new()));
-            (0..=MAX_FAILED_TAKEOVERS)
+            (0..=HOLD_FAILURES_MAX)
                 .map(|_| tracker.record_and_classify_outcome(NodeId::from_u64(1), &outcome))
                 .collect::<Vec<_>>()
         };

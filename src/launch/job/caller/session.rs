@@ -25,7 +25,7 @@ pub(super) enum SshSession {
 
 impl SshSession {
     /// All three streams of `ssh` must be piped.
-    pub fn of_process(mut ssh: Child, slot: Option<Slot>) -> (Self, SessionStreams) {
+    pub fn from_ssh_process(mut ssh: Child, slot: Option<Slot>) -> (Self, SessionStreams) {
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
         let ((stdin, stdout), stderr) = pipes.expect("all three are piped");
         let streams = SessionStreams {

@@ -29,15 +29,16 @@ struct RelayState {
     job_description: Option<String>,
     first_signal: Option<Signal>,
     /// Disconnects when the signal has been announced.
-    signal_message_printed: Option<Receiver<()>>,
+    signal_notice_done: Option<Receiver<()>>,
 }
 
 impl SignalRelay {
     /// `exit_timeout` is the time from the first signal until the process ends, even if it is blocked on its output.
     pub fn install(exit_timeout: Duration, console: &Console) -> io::Result<Self> {
-        let relayed = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
-        let mut signals =
-            Signals::new(relayed.into_iter().filter(|signal| !is_ignored(*signal)).map(|signal| signal as i32))?;
+        let relayed_signals = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
+        let mut signals = Signals::new(
+            relayed_signals.into_iter().filter(|signal| !is_ignored(*signal)).map(|signal| signal as i32),
+        )?;
         let (relay, console) = (Self::default(), console.clone());
         let shared = relay.clone();
         thread::spawn(move || {
@@ -83,7 +84,7 @@ impl SignalRelay {
             state.first_signal = Some(signal);
             if let Some(job_description) = state.job_description.clone() {
                 let console = console.clone();
-                state.signal_message_printed = Some(run_in_background(move || {
+                state.signal_notice_done = Some(run_in_background(move || {
                     terminal::leave_raw_mode();
                     console.info(format_args!("received {signal}; stopping {job_description}"));
                 }));
@@ -105,8 +106,8 @@ impl SignalRelay {
     }
 
     fn wait_for_signal_message(&self) {
-        let signal_message_printed = self.state().signal_message_printed.take();
-        let _ = signal_message_printed.map(|signal_message_printed| signal_message_printed.recv_timeout(PRINT_TIMEOUT));
+        let signal_notice_done = self.state().signal_notice_done.take();
+        let _ = signal_notice_done.map(|signal_notice_done| signal_notice_done.recv_timeout(PRINT_TIMEOUT));
     }
 
     fn state(&self) -> MutexGuard<'_, RelayState> {
@@ -122,10 +123,10 @@ pub(super) fn is_ignored(signal: Signal) -> bool {
 
 /// Runs a task that can block. The channel disconnects when it is done.
 fn run_in_background(task: impl FnOnce() + Send + 'static) -> Receiver<()> {
-    let (running, done) = channel::bounded(0);
+    let (completion_guard, done) = channel::bounded(0);
     thread::spawn(move || {
         task();
-        drop(running);
+        drop(completion_guard);
     });
     done
 }

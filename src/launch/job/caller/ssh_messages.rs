@@ -35,7 +35,7 @@ impl SshMessages {
     pub fn relay(mut stderr: PipeReader, stderr_writer: SharedWriter, may_prompt: bool) -> Self {
         let captured_stderr =
             Arc::new(Mutex::new(CapturedStderr { text: Vec::new(), is_printing_deferred: !may_prompt }));
-        let (running, eof_receiver) = channel::bounded(0);
+        let (eof_guard, eof_receiver) = channel::bounded(0);
         let relay = Self {
             captured_stderr: Arc::clone(&captured_stderr),
             stderr_writer: Arc::clone(&stderr_writer),
@@ -45,7 +45,7 @@ impl SshMessages {
             while let Ok(Some(bytes)) = frames::read_chunk(&mut stderr) {
                 relay.push(&bytes);
             }
-            drop(running);
+            drop(eof_guard);
         });
         Self { captured_stderr, stderr_writer, eof_receiver }
     }

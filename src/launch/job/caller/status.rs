@@ -5,7 +5,7 @@ use std::io;
 use nix::sys::signal::Signal;
 use signal_hook::consts::SIGPIPE;
 
-use super::remote::{JobNotice, JobOutcome, NO_RESPONSE_WARNING_AFTER};
+use super::remote::{JobNotice, JobOutcome, NO_RESPONSE_WARNING_DELAY};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::frames::{EXIT_TIME_LIMIT, JobEnd, JobSpec};
@@ -74,13 +74,14 @@ impl JobStatus {
             }
             JobOutcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
-                let purpose = if spec.detachment.is_some() { " that can keep a detached job" } else { "" };
-                fail(Exit::Failed, format!("found no current peermon on {host}{purpose}"), hint)
+                let detach_requirement_text =
+                    if spec.detachment.is_some() { " that can keep a detached job" } else { "" };
+                fail(Exit::Failed, format!("found no current peermon on {host}{detach_requirement_text}"), hint)
             }
             JobOutcome::NotConnected {
                 code: Some(EXIT_SSH_FAILED) | None,
                 error,
-                ssh_could_prompt_user: could_prompt,
+                was_ssh_prompt_allowed: could_prompt,
             } => {
                 let detail =
                     if let LoginError::Network(message) = &error { format!(" ({message})") } else { String::new() };
@@ -134,14 +135,17 @@ pub(crate) fn print_notice(notice: &JobNotice, host: &HostName, spec: &JobSpec, 
     match notice {
         JobNotice::Warning(text) => console.warn(format_args!("{host}: {text}")),
         JobNotice::SlowLogin => {
-            console.warn(format_args!("still logging in to {host} after {NO_RESPONSE_WARNING_AFTER:?}"))
+            console.warn(format_args!("still logging in to {host} after {NO_RESPONSE_WARNING_DELAY:?}"))
         }
-        JobNotice::Silent => console.warn(format_args!(
-            "no contact with {host} for {NO_RESPONSE_WARNING_AFTER:?}; the job will be ended after {:?}",
+        JobNotice::ContactLost => console.warn(format_args!(
+            "no contact with {host} for {NO_RESPONSE_WARNING_DELAY:?}; the job will be ended after {:?}",
             spec.lost_after
         )),
-        JobNotice::Recovered => console.info(format_args!("contact with {host} restored")),
-        JobNotice::Overdue | JobNotice::Owner(_) | JobNotice::Ready(_) | JobNotice::Started | JobNotice::Leaving(_) => {
-        }
+        JobNotice::ContactRestored => console.info(format_args!("contact with {host} restored")),
+        JobNotice::HeartbeatOverdue
+        | JobNotice::Owner(_)
+        | JobNotice::Ready(_)
+        | JobNotice::Started
+        | JobNotice::Leaving(_) => {}
     }
 }

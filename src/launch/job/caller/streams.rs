@@ -68,20 +68,20 @@ fn retry_until_ready<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Res
 pub(super) fn forward_input(
     mut input: impl Read,
     is_terminal: bool,
-    input_ready_receiver: &Receiver<()>,
+    input_requests: &Receiver<()>,
     control_sender: &Sender<ControlMessage>,
 ) -> io::Result<()> {
     // With TTIN blocked, a background read fails instead of stopping the process and its heartbeats.
     SigSet::from(Signal::SIGTTIN).thread_block()?;
-    for () in input_ready_receiver {
+    for () in input_requests {
         let chunk = loop {
             match retry_until_ready(|| frames::read_chunk(&mut input)) {
                 Err(_) if is_terminal => thread::sleep(HEARTBEAT_INTERVAL),
                 result => break result?,
             }
         };
-        let is_last = chunk.is_none();
-        if control_sender.send(chunk.map_or(ControlMessage::EndOfInput, ControlMessage::Input)).is_err() || is_last {
+        let is_eof = chunk.is_none();
+        if control_sender.send(chunk.map_or(ControlMessage::EndOfInput, ControlMessage::Input)).is_err() || is_eof {
             break;
         }
     }

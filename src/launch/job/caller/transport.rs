@@ -30,13 +30,13 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    /// Adapts `ssh` to a job. `forwards` are the values of `-L`, and `is_concurrent` says that other logins are starting too.
+    /// Adapts `ssh` to a job. `forwards` are the values of `-L`, and `has_concurrent_logins` says that other logins are starting too.
     pub fn new(
         ssh: SshCommand,
         config: Option<EffectiveConfig>,
         pooled: Option<PooledConnection>,
         forwards: &[OsString],
-        is_concurrent: bool,
+        has_concurrent_logins: bool,
     ) -> Self {
         let config = config.unwrap_or_else(|| ssh.effective_config());
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
@@ -45,7 +45,7 @@ impl Transport {
         if config.is_foreground_master {
             ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
         }
-        let may_prompt = !is_concurrent && can_prompt_user();
+        let may_prompt = !has_concurrent_logins && can_prompt_user();
         let has_forwards = !forwards.is_empty() || has_forward_option(&ssh);
         let pooled = pooled.filter(|_| !has_forwards);
         if let Some(pooled) = &pooled {
@@ -90,7 +90,7 @@ impl Transport {
         command.arg(remote_command);
         if slot.is_some() {
             // If this caller is itself part of a job, the master must not end with that job.
-            background::exclude_from_jobs(&mut command);
+            background::set_background_process_env(&mut command);
         }
         // The job that is being checked will not have this agent.
         if matches!(spec.detachment, Some(Detachment::Check { .. }))
@@ -104,12 +104,12 @@ impl Transport {
             command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
         }
         // On a shared connection, ssh handles even the signals that it inherits as ignored, so they are also blocked.
-        let ignored_hangup = Some(Signal::SIGHUP).filter(|signal| signals::is_ignored(*signal));
-        let blocked: SigSet = [Signal::SIGINT, Signal::SIGTERM].into_iter().chain(ignored_hangup).collect();
-        let previous = blocked.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+        let sighup_if_ignored = Some(Signal::SIGHUP).filter(|signal| signals::is_ignored(*signal));
+        let blocked_signals: SigSet = [Signal::SIGINT, Signal::SIGTERM].into_iter().chain(sighup_if_ignored).collect();
+        let previous_mask = blocked_signals.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
         let child = command.spawn();
-        previous.thread_set_mask()?;
-        Ok(SshSession::of_process(child?, slot))
+        previous_mask.thread_set_mask()?;
+        Ok(SshSession::from_ssh_process(child?, slot))
     }
 }
 

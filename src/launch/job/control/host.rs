@@ -4,13 +4,15 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::thread;
 
-use super::{Action, Outcome, Outcomes, REPLY_BANNER, Request, Subject, log, stop};
+use super::{Action, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob, log, stop};
 use crate::client::DaemonSelector;
 use crate::config::Environment;
 use crate::launch::job::detached;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::CANCEL_SIGNAL;
-use crate::launch::job::records::{End, HostProcess, JobRecord, Progress, RecordError, Store, StoredJob, this_host};
+use crate::launch::job::records::{
+    End, HostProcess, JobProgress, JobRecord, JobStore, RecordError, StoredJob, local_hostname,
+};
 use crate::model::NodeId;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -25,38 +27,40 @@ pub(crate) fn serve() -> io::Result<()> {
     writeln!(stdout, "\n{REPLY_BANNER}")?;
     match request {
         Request::Jobs { action, jobs, store, daemon } => {
-            let stores = [Store::at(store.into()), Store::open(&Environment::of_process())?];
+            let stores = [JobStore::at(store.into()), JobStore::open(&Environment::of_process())?];
             let outcomes = LocalJobs { stores: &stores, daemon }.act(action, &jobs);
             writeln!(stdout, "{}", serde_json::to_string(&outcomes)?)
         }
         Request::Log { path, writer } => {
             // The caller keeps its end open. An idle log would not reveal that it has gone.
-            let caller = thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
-            let is_growing =
-                || !caller.is_finished() && writer.as_ref().is_some_and(|writer| writer.is_running() == Some(true));
-            log::copy(Path::new(&path), &mut stdout, is_growing)
+            let stdin_eof_watcher = thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
+            let should_keep_following = || {
+                !stdin_eof_watcher.is_finished()
+                    && writer.as_ref().is_some_and(|writer| writer.is_running() == Some(true))
+            };
+            log::copy(Path::new(&path), &mut stdout, should_keep_following)
         }
     }
 }
 
-/// Acts on jobs of this host. `own_id` is the id of the local daemon, if it answers.
+/// Acts on jobs of this host. `local_daemon_id` is the id of the local daemon, if it answers.
 pub(crate) fn act(
     action: Action,
-    jobs: &[Subject],
-    store: &Store,
+    jobs: &[TargetJob],
+    store: &JobStore,
     daemon: &DaemonSelector,
-    own_id: Option<NodeId>,
+    local_daemon_id: Option<NodeId>,
 ) -> Outcomes {
-    let daemon = own_id.map(|id| DaemonLocator::new(id, daemon));
+    let daemon = local_daemon_id.map(|id| DaemonLocator::new(id, daemon));
     LocalJobs { stores: std::slice::from_ref(store), daemon }.act(action, jobs)
 }
 
 /// Cancels a detached job unless it has started, and returns its end. This works on any host that has the record.
-pub(crate) fn cancel_before_start(store: &Store, record: &JobRecord) -> Outcome {
+pub(crate) fn cancel_before_start(store: &JobStore, record: &JobRecord) -> Outcome {
     let end = End::now(JobState::Cancelled, None, None);
     match store.end_before_start(record.id, &end) {
         Ok(true) => {
-            detached::withdraw(store, record);
+            detached::remove_from_queue(store, record);
             Outcome::Ended(end)
         }
         Ok(false) => Outcome::Running,
@@ -66,36 +70,36 @@ pub(crate) fn cancel_before_start(store: &Store, record: &JobRecord) -> Outcome 
 
 struct LocalJobs<'a> {
     /// The places where a record may be, most likely first. There is at least one.
-    stores: &'a [Store],
+    stores: &'a [JobStore],
     daemon: Option<DaemonLocator>,
 }
 
 impl LocalJobs<'_> {
-    fn act(&self, action: Action, jobs: &[Subject]) -> Outcomes {
+    fn act(&self, action: Action, jobs: &[TargetJob]) -> Outcomes {
         match action {
             Action::Check => jobs.iter().map(|job| (job.id, self.check(job))).collect(),
             Action::Cancel => self.cancel(jobs),
         }
     }
 
-    fn store_of(&self, id: JobId) -> &Store {
+    fn store_containing_job(&self, id: JobId) -> &JobStore {
         self.stores.iter().find(|store| store.dir(id).exists()).unwrap_or(&self.stores[0])
     }
 
-    fn check(&self, Subject { id, owner }: &Subject) -> Outcome {
+    fn check(&self, TargetJob { id, owner }: &TargetJob) -> Outcome {
         let Some(owner) = owner else { return Outcome::Gone };
         // An owner records the end before it exits, so the record is read second.
         let is_running = owner.is_running();
-        let store = self.store_of(*id);
+        let store = self.store_containing_job(*id);
         match store.progress(*id) {
-            Ok(Progress::Ended(_, end)) => Outcome::Ended(end),
+            Ok(JobProgress::Ended(_, end)) => Outcome::Ended(end),
             Err(error) if !matches!(error, RecordError::Missing) => Outcome::Failed(error.to_string()),
             _ if is_running == Some(true) => Outcome::Running,
-            _ if is_running.is_none() && owner.host != this_host() => {
-                Outcome::Failed(format!("the login reached {} instead of {}", this_host(), owner.host))
+            _ if is_running.is_none() && owner.host != local_hostname() => {
+                Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
             }
             _ => {
-                let end = End::now(JobState::Lost, None, Some(loss_reason(owner)));
+                let end = End::now(JobState::Lost, None, Some(lost_job_reason(owner)));
                 // If this fails, the next check reaches the same conclusion.
                 let _ = store.end(*id, &end);
                 Outcome::Ended(end)
@@ -103,36 +107,36 @@ impl LocalJobs<'_> {
         }
     }
 
-    fn cancel(&self, jobs: &[Subject]) -> Outcomes {
+    fn cancel(&self, jobs: &[TargetJob]) -> Outcomes {
         let deadline = clock::now().after(stop::STOP_TIMEOUT);
-        let (mut outcomes, mut owned, mut unowned) = (Outcomes::new(), Vec::new(), Vec::new());
-        for Subject { id, owner } in jobs.iter().cloned() {
-            let store = self.store_of(id);
+        let (mut outcomes, mut jobs_with_owner, mut jobs_without_owner) = (Outcomes::new(), Vec::new(), Vec::new());
+        for TargetJob { id, owner } in jobs.iter().cloned() {
+            let store = self.store_containing_job(id);
             let owner = match (owner, store.load(id)) {
-                (None, Ok(StoredJob { record, progress: Progress::Waiting })) => {
+                (None, Ok(StoredJob { record, progress: JobProgress::Waiting })) => {
                     outcomes.push((id, cancel_before_start(store, &record)));
                     continue;
                 }
-                (None, Ok(StoredJob { progress: Progress::Started(start), .. })) => Some(start.owner),
+                (None, Ok(StoredJob { progress: JobProgress::Started(start), .. })) => Some(start.owner),
                 (owner, _) => owner,
             };
             // An owner that was killed can leave processes, which only the daemon knows.
             if !owner.as_ref().is_some_and(|owner| owner.signal(CANCEL_SIGNAL)) {
-                unowned.push(id);
+                jobs_without_owner.push(id);
             }
-            owned.extend(owner.filter(|owner| owner.host == this_host()).map(|owner| (id, owner)));
+            jobs_with_owner.extend(owner.filter(|owner| owner.host == local_hostname()).map(|owner| (id, owner)));
         }
-        let mut listed = stop::stop_listed_jobs(self.daemon.as_ref(), &unowned, deadline);
-        stop::wait_for_exit(owned.iter().map(|(_, owner)| owner), deadline);
-        for (id, owner) in owned {
-            listed.insert(id, self.check(&Subject { id, owner: Some(owner) }));
+        let mut stop_outcomes = stop::stop_jobs_via_daemon_list(self.daemon.as_ref(), &jobs_without_owner, deadline);
+        stop::wait_for_exit(jobs_with_owner.iter().map(|(_, owner)| owner), deadline);
+        for (id, owner) in jobs_with_owner {
+            stop_outcomes.insert(id, self.check(&TargetJob { id, owner: Some(owner) }));
         }
-        outcomes.extend(listed);
+        outcomes.extend(stop_outcomes);
         outcomes
     }
 }
 
-fn loss_reason(owner: &HostProcess) -> String {
+fn lost_job_reason(owner: &HostProcess) -> String {
     if HostProcess::this_process().is_ok_and(|current| current.boot_id != owner.boot_id) {
         format!("{} has rebooted", owner.host)
     } else {

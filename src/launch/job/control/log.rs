@@ -8,13 +8,17 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Copies the file at `path`, and what is appended to it until `is_growing` returns false. A file that has been truncated
+/// Copies the file at `path`, and what is appended to it until `should_keep_following` returns false. A file that has been truncated
 /// is read from its start again.
-pub(crate) fn copy(path: &Path, output: &mut impl Write, mut is_growing: impl FnMut() -> bool) -> io::Result<()> {
+pub(crate) fn copy(
+    path: &Path,
+    output: &mut impl Write,
+    mut should_keep_following: impl FnMut() -> bool,
+) -> io::Result<()> {
     let mut offset = 0;
     loop {
         // Asked first, so that the last pass sees the last line.
-        let is_last_pass = !is_growing();
+        let is_last_pass = !should_keep_following();
         match open(path, offset) {
             Ok((mut file, start)) => offset = start + io::copy(&mut file, output)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound && !is_last_pass => offset = 0,
@@ -48,13 +52,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (path, mut output) = (dir.path().join("log"), Vec::new());
         let mut contents = [None, Some("first\n"), Some("2\n"), Some("2\nlast")].into_iter();
-        let is_growing = || {
+        let should_keep_following = || {
             if let Some(text) = contents.next().unwrap() {
                 fs::write(&path, text).unwrap();
             }
             contents.len() > 0
         };
-        copy(&path, &mut output, is_growing).unwrap();
+        copy(&path, &mut output, should_keep_following).unwrap();
         assert_eq!(output, b"first\n2\nlast");
     }
 

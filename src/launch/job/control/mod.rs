@@ -23,7 +23,7 @@ const REPLY_BANNER: &str = "peermon-job-reply-1";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Request {
     /// The reply is an [`Outcomes`], as JSON. `store` is the path of the caller's records, which the host may share.
-    Jobs { action: Action, jobs: Vec<Subject>, store: OsString, daemon: Option<DaemonLocator> },
+    Jobs { action: Action, jobs: Vec<TargetJob>, store: OsString, daemon: Option<DaemonLocator> },
     /// The reply is the file, and whatever is appended to it while `writer` runs.
     Log { path: OsString, writer: Option<HostProcess> },
 }
@@ -36,7 +36,7 @@ pub(crate) enum Action {
 
 /// A job to act on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Subject {
+pub(crate) struct TargetJob {
     pub id: JobId,
     /// The owner of a detached job that has started, if the caller has its record.
     pub owner: Option<HostProcess>,

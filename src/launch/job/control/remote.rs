@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use crossbeam::channel::bounded;
 
-use super::{Action, Outcomes, REPLY_BANNER, Request, Subject};
+use super::{Action, Outcomes, REPLY_BANNER, Request, TargetJob};
 use crate::cli::settings::LoadedSettings;
 use crate::client::DaemonSelector;
 use crate::launch::job::caller::bootstrap;
 use crate::launch::job::find_daemon::DaemonLocator;
-use crate::launch::job::records::{HostProcess, SshArgs, Store};
+use crate::launch::job::records::{HostProcess, JobStore, SshArgs};
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, LoginSettings, SshCommand, passthrough_args};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
@@ -21,14 +21,14 @@ use crate::launch::ssh::route::Route;
 use crate::model::{HostView, NodeId};
 
 /// A host that gossip has given up on may only have lost its daemon, so it gets a short attempt.
-const CONNECT_SECONDS: u32 = 10;
-const CONNECT_SECONDS_IF_DOWN: u32 = 2;
+const CONNECT_TIMEOUT_SECONDS: u32 = 10;
+const DOWN_HOST_CONNECT_TIMEOUT_SECONDS: u32 = 2;
 
 /// Bounds a request that needs no typing, for example if the host's home directory hangs.
-const UNATTENDED_TIMEOUT: Duration = Duration::from_secs(40);
+const NON_INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A proxy command can keep ssh's error stream open.
-const MESSAGES_TIMEOUT: Duration = Duration::from_secs(1);
+const STDERR_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An existing shared connection is used, because it may be the only way in without a second factor.
 const SSH_OPTIONS: [(&str, &str); 9] = [
@@ -100,7 +100,7 @@ impl RemoteHost {
             None => SshCommand::new(&login.program, passthrough_args(&login.options), name),
         };
         let is_down = view.is_some_and(|view| !view.state.is_available());
-        let timeout = if is_down { CONNECT_SECONDS_IF_DOWN } else { CONNECT_SECONDS };
+        let timeout = if is_down { DOWN_HOST_CONNECT_TIMEOUT_SECONDS } else { CONNECT_TIMEOUT_SECONDS };
         let ssh = ssh.with_options(&SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
         let ssh = ssh.with_flag(format!("-oConnectTimeout={timeout}"));
         let ssh = if may_prompt { ssh } else { ssh.with_options(&[("BatchMode", "yes".to_owned())]) };
@@ -111,14 +111,14 @@ impl RemoteHost {
     pub fn act(
         self,
         action: Action,
-        jobs: &[Subject],
-        store: &Store,
+        jobs: &[TargetJob],
+        store: &JobStore,
         daemon: &DaemonSelector,
     ) -> Result<Outcomes, RemoteError> {
         let daemon = self.id.map(|id| DaemonLocator::new(id, daemon));
         let request = Request::Jobs { action, jobs: jobs.to_vec(), store: store.path().into(), daemon };
-        let timeout = if self.may_prompt { Duration::MAX } else { UNATTENDED_TIMEOUT };
-        self.exchange(&request, timeout, |mut reply| {
+        let timeout = if self.may_prompt { Duration::MAX } else { NON_INTERACTIVE_TIMEOUT };
+        self.send_request(&request, timeout, |mut reply| {
             let mut line = String::new();
             reply.read_line(&mut line)?;
             Ok(serde_json::from_str(&line)?)
@@ -127,7 +127,7 @@ impl RemoteHost {
 
     /// Copies a file to standard output, and what is appended to it while `writer` runs.
     pub fn print_log(self, path: &Path, writer: Option<HostProcess>) -> Result<(), RemoteError> {
-        self.exchange(&Request::Log { path: path.into(), writer }, Duration::MAX, |mut reply| {
+        self.send_request(&Request::Log { path: path.into(), writer }, Duration::MAX, |mut reply| {
             let mut stdout = io::stdout().lock();
             // Progress bars do not end their lines.
             while let bytes @ [_, ..] = reply.fill_buf()? {
@@ -139,7 +139,7 @@ impl RemoteHost {
         })
     }
 
-    fn exchange<T: Send + 'static>(
+    fn send_request<T: Send + 'static>(
         self,
         request: &Request,
         timeout: Duration,
@@ -152,61 +152,68 @@ impl RemoteHost {
             // BatchMode does not reach the ssh that connects to a jump host.
             command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
         }
-        let cannot_run = |error: io::Error| RemoteError::Failed(format!("cannot run ssh: {error}"));
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(cannot_run)?;
+        let ssh_run_error = |error: io::Error| RemoteError::Failed(format!("cannot run ssh: {error}"));
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(ssh_run_error)?;
         let (Some(mut stdin), Some(stdout), Some(mut stderr)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())
         else {
             unreachable!("all streams are piped");
         };
-        let ((reply_sender, reply), (messages_sender, messages)) = (bounded(1), bounded(1));
+        let ((reply_sender, reply), (stderr_sender, ssh_stderr)) = (bounded(1), bounded(1));
         thread::spawn(move || {
             let mut bytes = Vec::new();
             let _ = io::copy(&mut stderr, &mut bytes);
-            let _ = messages_sender.send(String::from_utf8_lossy(&bytes).into_owned());
+            let _ = stderr_sender.send(String::from_utf8_lossy(&bytes).into_owned());
         });
         thread::spawn(move || {
             // If the write fails, ssh has exited, and its status says why.
             let _ = stdin.write_all(line.as_bytes());
-            let _ = reply_sender.send(skip_to_reply(BufReader::new(stdout)).map(read_reply));
+            let _ = reply_sender.send(skip_past_reply_banner(BufReader::new(stdout)).map(read_reply));
         });
-        let abandon = |child: &mut Child, error| {
+        let kill_and_fail = |child: &mut Child, error| {
             let _ = child.kill().and_then(|()| child.wait());
             Err(error)
         };
         let reply = match reply.recv_timeout(timeout) {
-            Err(_) => return abandon(&mut child, RemoteError::Failed(format!("no reply within {timeout:?}"))),
+            Err(_) => return kill_and_fail(&mut child, RemoteError::Failed(format!("no reply within {timeout:?}"))),
             Ok(Some(Err(error))) if error.kind() == io::ErrorKind::BrokenPipe => {
-                return abandon(&mut child, RemoteError::OutputClosed);
+                return kill_and_fail(&mut child, RemoteError::OutputClosed);
             }
             Ok(reply) => reply,
         };
-        let code = child.wait().map_err(cannot_run)?.code();
-        let messages = || messages.recv_timeout(MESSAGES_TIMEOUT).unwrap_or_default();
+        let code = child.wait().map_err(ssh_run_error)?.code();
+        let ssh_stderr = || ssh_stderr.recv_timeout(STDERR_READ_TIMEOUT).unwrap_or_default();
         match (reply, code) {
             (Some(Ok(reply)), Some(0)) => Ok(reply),
             (Some(Err(error)), _) if error.raw_os_error().is_some() => {
                 Err(RemoteError::Failed(format!("cannot write the output ({error})")))
             }
             (None, Some(EXIT_SSH_FAILED) | None) => {
-                let messages = messages();
-                Err(RemoteError::Login { cause: LoginError::from_messages(&messages), message: last_line(&messages) })
+                let ssh_stderr = ssh_stderr();
+                Err(RemoteError::Login {
+                    cause: LoginError::from_messages(&ssh_stderr),
+                    message: last_line(&ssh_stderr),
+                })
             }
             (None, Some(0)) => Err(RemoteError::Failed("found no current peermon".to_owned())),
-            _ => Err(RemoteError::Failed(last_line(&messages()))),
+            _ => Err(RemoteError::Failed(last_line(&ssh_stderr()))),
         }
     }
 }
 
 /// Returns `None` if the stream ends without the banner.
-fn skip_to_reply(mut stream: BufReader<ChildStdout>) -> Option<BufReader<ChildStdout>> {
+fn skip_past_reply_banner(mut stream: BufReader<ChildStdout>) -> Option<BufReader<ChildStdout>> {
     let has_banner = (&mut stream).split(b'\n').map_while(Result::ok).any(|line| line == REPLY_BANNER.as_bytes());
     has_banner.then_some(stream)
 }
 
-fn last_line(messages: &str) -> String {
-    let line = messages.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("the connection closed");
+fn last_line(ssh_stderr: &str) -> String {
+    let line = ssh_stderr.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("the connection closed");
     ["ssh: ", "peermon hold job: ", "peermon hold: "]
         .iter()
         .find_map(|prefix| line.strip_prefix(prefix))

@@ -21,17 +21,17 @@ pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Every listing queries all hosts.
-const LISTING_INTERVAL: Duration = Duration::from_millis(250);
+const JOB_LIST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns an outcome for each job.
-pub(super) fn stop_listed_jobs(
+pub(super) fn stop_jobs_via_daemon_list(
     daemon: Option<&DaemonLocator>,
     ids: &[JobId],
     deadline: Timestamp,
 ) -> BTreeMap<JobId, Outcome> {
     let mut outcomes: BTreeMap<JobId, Outcome> = ids.iter().map(|id| (*id, Outcome::Running)).collect();
     if !ids.is_empty()
-        && let Err(reason) = signal_until_unlisted(daemon, &mut outcomes, deadline)
+        && let Err(reason) = signal_until_jobs_end(daemon, &mut outcomes, deadline)
     {
         for outcome in outcomes.values_mut().filter(|outcome| **outcome == Outcome::Running) {
             *outcome = Outcome::Failed(reason.clone());
@@ -42,14 +42,14 @@ pub(super) fn stop_listed_jobs(
 
 /// A process id can be reused between a listing and the signal. So the process is first identified by its start time,
 /// and signalled only if the next listing names the id again.
-fn signal_until_unlisted(
+fn signal_until_jobs_end(
     daemon: Option<&DaemonLocator>,
     outcomes: &mut BTreeMap<JobId, Outcome>,
     deadline: Timestamp,
 ) -> Result<(), String> {
     let daemon = daemon.ok_or("the host's daemon is unknown")?;
     // `None` once the process has been signalled, or if it had already exited.
-    let mut identified: BTreeMap<(JobId, u32), Option<HostProcess>> = BTreeMap::new();
+    let mut known_processes: BTreeMap<(JobId, u32), Option<HostProcess>> = BTreeMap::new();
     loop {
         let (mut client, host) = daemon.find_and_connect().map_err(|error| error.to_string())?;
         let list = client.jobs(true).map_err(|error| error.to_string())?;
@@ -58,7 +58,7 @@ fn signal_until_unlisted(
             let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) else { continue };
             for (_, pid) in job.pids.iter().filter(|(name, _)| *name == host.name) {
                 remaining.insert(job.id);
-                match identified.entry((job.id, *pid)) {
+                match known_processes.entry((job.id, *pid)) {
                     Entry::Vacant(entry) => has_new_process |= entry.insert(HostProcess::from_pid(*pid).ok()).is_some(),
                     Entry::Occupied(mut entry) => {
                         let Some(process) = entry.get_mut().take() else { continue };
@@ -82,7 +82,7 @@ fn signal_until_unlisted(
             return Ok(());
         }
         wait_for_exit(&signalled, deadline);
-        thread::sleep(LISTING_INTERVAL);
+        thread::sleep(JOB_LIST_POLL_INTERVAL);
     }
 }
 

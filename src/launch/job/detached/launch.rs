@@ -17,7 +17,7 @@ use signal_hook::iterator::Signals;
 use super::Submission;
 use super::logins::LoginHistory;
 use super::queue::Queue;
-use super::submission::{age, aged_request};
+use super::submission::{age, request_with_current_age};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::foreground::LaunchObserver;
@@ -25,7 +25,7 @@ use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::JobStatus;
 use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, EXIT_TIME_LIMIT};
 use crate::launch::job::paths;
-use crate::launch::job::records::{End, HostProcess, Start, Store};
+use crate::launch::job::records::{End, HostProcess, JobStore, Start};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
@@ -36,7 +36,7 @@ use crate::scheduler::reservation::waiter::WaitLimit;
 /// One attempt to launch a detached job.
 pub(crate) struct DetachedLaunch {
     pub submission: Submission,
-    store: Store,
+    store: JobStore,
     queue: Queue,
     state: Mutex<State>,
 }
@@ -79,13 +79,13 @@ impl DetachedLaunch {
     }
 
     /// Makes the plan from the saved command line that of the submitted job.
-    pub fn adapt(&self, plan: &mut JobPlan) {
+    pub fn apply_submission_to_plan(&self, plan: &mut JobPlan) {
         let submission = &self.submission;
-        plan.request = aged_request(&submission.request, submission.submitted);
+        plan.request = request_with_current_age(&submission.request, submission.submitted);
         plan.spec.directory.clone_from(&submission.job_directory);
         plan.context.process = submission.process;
         plan.has_concurrent_logins |= !submission.is_attended;
-        plan.is_output_live = true;
+        plan.needs_unbuffered_output = true;
         plan.prints_host_name &= submission.is_attended && !submission.has_coordinator();
         plan.spec.detachment = (!submission.has_coordinator()).then(|| Detachment::Job {
             record: Box::new(submission.record.clone()),
@@ -108,7 +108,7 @@ impl DetachedLaunch {
     pub fn finish(&self, result: Result<JobStatus, Failure>, signal: Option<Signal>, console: &Console) -> JobStatus {
         let (mut state, id) = (self.state(), self.submission.record.id);
         let result = state.failure.take().map_or(result, Err);
-        let has_found_host = result.is_ok();
+        let was_host_found = result.is_ok();
         let status = result.unwrap_or_else(JobStatus::from);
         let message =
             status.failure.as_ref().map(
@@ -120,16 +120,17 @@ impl DetachedLaunch {
             let end = match signal {
                 _ if state.is_cancelled => End::now(JobState::Cancelled, Some(status.code), None),
                 Some(signal) => End::now(JobState::Lost, None, Some(format!("its coordinator received {signal}"))),
-                None => coordinated_end(&status, message),
+                None => multi_host_job_end(&status, message),
             };
             if let Err(error) = self.store.end(id, &end) {
                 console.warn(format_args!("cannot record the end of the job: {error}"));
             }
         } else if !(state.has_started || self.submission.is_attended || state.is_withdrawn || signal.is_some()) {
             // What the job's host has rejected is a mistake in the job. Anything else may be repaired.
-            let is_rejected = has_found_host && status.code != EXIT_SSH_FAILED;
-            let has_expired = self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
-            if is_rejected || has_expired {
+            let is_rejected_by_host = was_host_found && status.code != EXIT_SSH_FAILED;
+            let has_wait_expired =
+                self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
+            if is_rejected_by_host || has_wait_expired {
                 self.end_before_start(&End::now(JobState::Failed, Some(status.code), message));
             } else {
                 self.queue.stall(id, &message.unwrap_or_default());
@@ -166,27 +167,27 @@ impl DetachedLaunch {
 
     /// Returns false if the job was cancelled or another process has started it.
     fn record_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> Result<bool, String> {
-        let (record, cannot_record) =
+        let (record, record_start_error) =
             (&self.submission.record, |error: io::Error| format!("cannot record the job's start: {error}"));
         let log = supervisor.is_none().then(|| paths::open_log(&record.log)).transpose()?;
         let start = Start {
             at: clock::wall_seconds(),
             hosts: hosts.iter().map(|host| host.name.clone()).collect(),
-            owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(cannot_record)?,
+            owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(record_start_error)?,
         };
         if self.submission.is_attended {
-            self.store.create(record, Some(&start)).map_err(cannot_record)?;
+            self.store.create(record, Some(&start)).map_err(record_start_error)?;
             // The submitter may have been killed.
             let _ = writeln!(io::stdout(), "{}", record.id);
         } else {
-            let is_first = self.store.start(record.id, &start).map_err(cannot_record)?;
+            let is_first_to_start = self.store.start(record.id, &start).map_err(record_start_error)?;
             self.queue.remove(record.id);
-            if !is_first {
+            if !is_first_to_start {
                 return Ok(false);
             }
         }
         if let Some(log) = log {
-            background::redirect_standard_streams(Some(&log), Some(&log)).map_err(cannot_record)?;
+            background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
         }
         Ok(true)
     }
@@ -203,7 +204,7 @@ impl LaunchObserver for DetachedLaunch {
             return false;
         }
         match self.record_start(hosts, supervisor) {
-            Ok(is_first) => (state.has_started, state.is_withdrawn) = (is_first, !is_first),
+            Ok(is_first_to_start) => (state.has_started, state.is_withdrawn) = (is_first_to_start, !is_first_to_start),
             Err(message) => state.failure = Some(Failure::new(Exit::Failed, message, "")),
         }
         self.queue.wake_runner();
@@ -214,18 +215,18 @@ impl LaunchObserver for DetachedLaunch {
         if self.submission.is_attended {
             return Vec::new();
         }
-        LoginHistory::of(&self.queue).refusals(&self.submission.record.ssh)
+        LoginHistory::for_queue(&self.queue).refusals(&self.submission.record.ssh)
     }
 
     fn record_refused_login(&self, host: NodeId, failure: &Failure) {
         if !self.submission.is_attended {
-            LoginHistory::of(&self.queue).record_refusal(&self.submission.record.ssh, host, failure);
+            LoginHistory::for_queue(&self.queue).record_refusal(&self.submission.record.ssh, host, failure);
         }
     }
 }
 
 /// The end of a job on several hosts. A status without a failure is the command's own.
-fn coordinated_end(status: &JobStatus, message: Option<String>) -> End {
+fn multi_host_job_end(status: &JobStatus, message: Option<String>) -> End {
     match (status.code, &status.failure) {
         (0, _) => End::now(JobState::Done, Some(0), None),
         (EXIT_SSH_FAILED, Some(_)) => End::now(JobState::Lost, None, message),

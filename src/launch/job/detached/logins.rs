@@ -19,27 +19,27 @@ use crate::model::NodeId;
 use crate::os::fs::atomic_file;
 
 /// How long a check stays valid, and a refusal counts as recent.
-const CHECK_LIFETIME: Duration = Duration::from_secs(10 * 60);
+const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
 const CHECK_PREFIX: &str = "checked-";
 const REFUSAL_PREFIX: &str = "refused-";
-const AGENT_FILE: &str = "agent";
+const SSH_AGENT_FILE: &str = "agent";
 
 pub(super) struct LoginHistory(PathBuf);
 
 impl LoginHistory {
-    pub fn of(queue: &Queue) -> Self {
+    pub fn for_queue(queue: &Queue) -> Self {
         Self(queue.path().join("logins"))
     }
 
-    /// Whether a check of `subject` has passed recently.
-    pub fn has_passed(&self, subject: &impl Debug) -> bool {
-        self.is_recent(&format!("{CHECK_PREFIX}{}", digest(subject)))
+    /// Whether a check of `check_key` has passed recently.
+    pub fn has_recent_check(&self, check_key: &impl Debug) -> bool {
+        self.is_recent(&format!("{CHECK_PREFIX}{}", digest(check_key)))
     }
 
-    pub fn record_pass(&self, subject: &impl Debug) {
+    pub fn record_passed_check(&self, check_key: &impl Debug) {
         self.remove(|name| name.starts_with(CHECK_PREFIX) && !self.is_recent(name));
-        self.write(&format!("{CHECK_PREFIX}{}", digest(subject)), b"");
+        self.write(&format!("{CHECK_PREFIX}{}", digest(check_key)), b"");
     }
 
     /// The hosts that have refused a login with these options.
@@ -76,22 +76,22 @@ impl LoginHistory {
     }
 
     /// Allows new attempts, with this process's ssh agent for the jobs that have lost theirs.
-    pub fn start_afresh(&self) {
+    pub fn reset_for_retry(&self) {
         self.forget_refusals();
         if let Some(agent) = env::var_os(AGENT_VAR) {
-            self.write(AGENT_FILE, agent.as_bytes());
+            self.write(SSH_AGENT_FILE, agent.as_bytes());
         }
     }
 
     /// The agent of the command that last resumed jobs.
-    pub fn latest_agent(&self) -> Option<OsString> {
-        fs::read(self.0.join(AGENT_FILE)).ok().map(OsString::from_vec)
+    pub fn latest_agent_socket(&self) -> Option<OsString> {
+        fs::read(self.0.join(SSH_AGENT_FILE)).ok().map(OsString::from_vec)
     }
 
     fn is_recent(&self, name: &str) -> bool {
         let modified = fs::metadata(self.0.join(name)).and_then(|metadata| metadata.modified());
         // A file server's clock may be ahead.
-        modified.is_ok_and(|time| time.elapsed().unwrap_or_else(|error| error.duration()) < CHECK_LIFETIME)
+        modified.is_ok_and(|time| time.elapsed().unwrap_or_else(|error| error.duration()) < LOGIN_RESULT_LIFETIME)
     }
 
     fn names(&self) -> impl Iterator<Item = String> {
@@ -111,9 +111,9 @@ impl LoginHistory {
 }
 
 /// It may differ between builds.
-fn digest(subject: &impl Debug) -> String {
+fn digest(check_key: &impl Debug) -> String {
     let mut hasher = DefaultHasher::new();
-    format!("{subject:?}").hash(&mut hasher);
+    format!("{check_key:?}").hash(&mut hasher);
     format!("{:016x}", hasher.finish())
 }
 
@@ -122,16 +122,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusal_applies_to_its_ssh_options_only() {
+    fn cached_login_failure_applies_only_to_same_ssh_options() {
         let dir = tempfile::tempdir().unwrap();
         let (history, ssh, host) = (LoginHistory(dir.path().join("logins")), SshArgs::default(), NodeId::from_u64(7));
         let failure = Failure::new(Exit::Network, "ssh to node7 failed", "");
-        history.record_pass(&"node7");
-        assert!(history.has_passed(&"node7") && !history.has_passed(&"node8"));
+        history.record_passed_check(&"node7");
+        assert!(history.has_recent_check(&"node7") && !history.has_recent_check(&"node8"));
         history.record_refusal(&ssh, host, &failure);
         assert_eq!(history.refusals(&ssh), [(host, failure)]);
         assert_eq!(history.refusals(&SshArgs { login: Some("ada".into()), ..ssh.clone() }), []);
-        assert!(!history.has_passed(&"node7"));
+        assert!(!history.has_recent_check(&"node7"));
         history.forget_refusals();
         assert_eq!(history.refusals(&ssh), []);
     }

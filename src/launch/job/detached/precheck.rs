@@ -22,19 +22,19 @@ use crate::launch::ssh::unattended::AGENT_VAR;
 use crate::model::HostView;
 
 /// The most hosts that one submission logs in to.
-const HOSTS_MAX: usize = 4;
+const CHECKED_HOSTS_MAX: usize = 4;
 
 /// One refusal may be the host's fault. More would count towards a ban wherever passwords are the rule.
-const REFUSALS_MAX: usize = 2;
+const LOGIN_REFUSALS_MAX: usize = 2;
 
 /// A shared connection would hide a login that needs the user.
 const SSH_OPTIONS: [&str; 3] = ["BatchMode=yes", "ControlPath=none", "ConnectTimeout=15"];
 
-pub(super) enum Verdict {
+pub(super) enum PrecheckOutcome {
     /// The job can be queued.
     Unattended,
     /// This host refused a login without a password and without a forwarded agent.
-    NeedsUser(String),
+    NeedsInteractiveLogin(String),
 }
 
 /// Fails if the job has a mistake that would keep it from starting. `plan` and `launcher` are of no use afterwards.
@@ -44,74 +44,77 @@ pub(super) fn check(
     launcher: &mut Launcher<'_>,
     table: &HostTable,
     history: &LoginHistory,
-) -> Result<Verdict, Failure> {
+) -> Result<PrecheckOutcome, Failure> {
     let hosts = possible_hosts(launcher, table);
     // The default name differs for every job, so only its directory counts.
     let log = Some(&*record.log).filter(|log| log.exists()).or(record.log.parent());
     let login = (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1);
     let login = format!("{login:?}");
-    let files = format!("{:?}", (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH")));
+    let paths_key = format!("{:?}", (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH")));
     let supervisor_log = (record.host_count == 1).then_some(&*record.log);
     let local_spec = JobSpec { variables: env::vars_os().collect(), ..plan.spec.clone() };
     // The files are probably shared if they are here too.
-    let has_files = paths::check(&local_spec, supervisor_log).is_ok();
-    let has_passed = |host: &&HostView| {
-        has_files && history.has_passed(&(&login, host.id)) || history.has_passed(&(&login, host.id, &files))
+    let are_paths_valid_locally = paths::check(&local_spec, supervisor_log).is_ok();
+    let has_recent_check = |host: &&HostView| {
+        are_paths_valid_locally && history.has_recent_check(&(&login, host.id))
+            || history.has_recent_check(&(&login, host.id, &paths_key))
     };
-    if hosts.iter().any(has_passed) {
-        return Ok(Verdict::Unattended);
+    if hosts.iter().any(has_recent_check) {
+        return Ok(PrecheckOutcome::Unattended);
     }
-    let record_pass = |host: &HostView| {
-        history.record_pass(&(&login, host.id));
-        history.record_pass(&(&login, host.id, &files));
+    let record_passed_check = |host: &HostView| {
+        history.record_passed_check(&(&login, host.id));
+        history.record_passed_check(&(&login, host.id, &paths_key));
     };
     plan.spec.detachment = Some(Detachment::Check { log: supervisor_log.map(|log| log.into()) });
     plan.has_concurrent_logins = true;
     launcher.verbose = false;
     launcher.login.options.options.extend(SSH_OPTIONS.map(Into::into));
-    let (mut refusals, mut mistakes, mut unreachable) = (Vec::new(), Vec::<Failure>::new(), None);
+    let (mut refusals, mut job_errors, mut unreachable_host) = (Vec::new(), Vec::<Failure>::new(), None);
     let mut has_only_unsuitable_hosts = true;
-    for host in hosts.iter().take(HOSTS_MAX) {
-        let outcome = ask_host(host, plan, launcher)?;
+    for host in hosts.iter().take(CHECKED_HOSTS_MAX) {
+        let outcome = precheck_on_host(host, plan, launcher)?;
         let start_failure = StartFailureTracker::default().record_and_classify_outcome(host.id, &outcome);
         // The ranks of a coordinator do not detach, so any peermon will do.
-        let is_enough_for_rank = record.host_count > 1 && start_failure == Some(StartFailure::NoPeermon);
-        if is_enough_for_rank || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(0))) {
-            for Failure { message, .. } in mistakes {
+        let can_run_rank = record.host_count > 1 && start_failure == Some(StartFailure::NoUsablePeermon);
+        if can_run_rank || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(0))) {
+            for Failure { message, .. } in job_errors {
                 plan.console.warn(message);
             }
-            record_pass(host);
-            return Ok(Verdict::Unattended);
+            record_passed_check(host);
+            return Ok(PrecheckOutcome::Unattended);
         }
         let failure = JobStatus::from_outcome(outcome, &host.name, &plan.spec).failure;
         match start_failure {
             Some(StartFailure::Refused) => refusals.push(host),
-            Some(StartFailure::Temporary | StartFailure::Hung) => unreachable = unreachable.or(failure.zip(Some(host))),
-            Some(StartFailure::NoPeermon) | None => mistakes.extend(failure),
+            Some(StartFailure::Temporary | StartFailure::LoginHung) => {
+                unreachable_host = unreachable_host.or(failure.zip(Some(host)))
+            }
+            Some(StartFailure::NoUsablePeermon) | None => job_errors.extend(failure),
         }
         has_only_unsuitable_hosts &= start_failure.is_some();
-        if refusals.len() == REFUSALS_MAX {
+        if refusals.len() == LOGIN_REFUSALS_MAX {
             break;
         }
     }
     if let Some(host) = refusals.first() {
-        return Ok(Verdict::NeedsUser(host.name.to_string()));
+        return Ok(PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()));
     }
-    if unreachable.is_some() && demo::is_demo(&plan.daemon) {
+    if unreachable_host.is_some() && demo::is_demo(&plan.daemon) {
         return Err(Failure::new(Exit::Network, demo::NO_SSH_MESSAGE, ""));
     }
     // A host that was not asked, or did not answer, may have a suitable peermon.
-    let may_find_host = has_only_unsuitable_hosts && (hosts.len() > HOSTS_MAX || unreachable.is_some());
-    match mistakes.into_iter().next() {
-        Some(mistake) if !may_find_host => return Err(mistake),
-        Some(mistake) => plan.console.warn(format_args!("{}; the job will look for another host", mistake.message)),
+    let may_find_host = has_only_unsuitable_hosts && (hosts.len() > CHECKED_HOSTS_MAX || unreachable_host.is_some());
+    match job_errors.into_iter().next() {
+        Some(job_error) if !may_find_host => return Err(job_error),
+        Some(job_error) => plan.console.warn(format_args!("{}; the job will look for another host", job_error.message)),
         None => {}
     }
-    if let Some((failure, host)) = unreachable {
+    if let Some((failure, host)) = unreachable_host {
         plan.console.warn(format_args!("cannot check that unattended logins work: {}", failure.message));
-        record_pass(host);
+        record_passed_check(host);
     }
-    Ok(Verdict::Unattended)
+    Ok(PrecheckOutcome::Unattended)
 }
 
 /// Fails if the coordinator, which runs here, could not write `log`.
@@ -129,14 +132,14 @@ fn possible_hosts<'a>(launcher: &Launcher<'_>, table: &'a HostTable) -> Vec<&'a 
     hosts
 }
 
-fn ask_host(host: &HostView, plan: &JobPlan, launcher: &mut Launcher<'_>) -> Result<JobOutcome, Failure> {
+fn precheck_on_host(host: &HostView, plan: &JobPlan, launcher: &mut Launcher<'_>) -> Result<JobOutcome, Failure> {
     launcher.selection = HostSelection::Named(host.name.clone());
-    let placed = plan.assign_to_host(launcher.preview_connection()?, JobRole::Single);
+    let placed_job = plan.assign_to_host(launcher.preview_connection()?, JobRole::Single);
     let streams = Streams {
         input: Box::new(io::empty()),
         is_terminal: false,
         output: Box::new(io::sink()),
         stderr_writer: Box::new(io::sink()),
     };
-    Ok(placed.start(streams).map_err(io_failure("start ssh"))?.wait(|_| {}))
+    Ok(placed_job.start(streams).map_err(io_failure("start ssh"))?.wait(|_| {}))
 }

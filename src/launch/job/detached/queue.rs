@@ -21,7 +21,7 @@ use nix::sys::signal::Signal;
 
 use super::submission::{Submission, age};
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::records::{HostProcess, Progress, RecordError, Store};
+use crate::launch::job::records::{HostProcess, JobProgress, JobStore, RecordError};
 use crate::model::job::JobId;
 use crate::os::fs::atomic_file;
 
@@ -42,13 +42,13 @@ const RUNNER_FILE: &str = "runner";
 pub(super) struct Queue(PathBuf);
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Listing {
+pub(super) struct QueueListing {
     pub waiting: BTreeSet<JobId>,
     pub stalled: BTreeSet<JobId>,
 }
 
 impl Queue {
-    pub fn of_host(store: &Store, host: &str) -> Self {
+    pub fn of_host(store: &JobStore, host: &str) -> Self {
         Self(store.path().join("queue").join(host.replace('/', "_")))
     }
 
@@ -69,8 +69,8 @@ impl Queue {
         }
     }
 
-    pub fn list(&self) -> io::Result<Listing> {
-        let mut listing = Listing::default();
+    pub fn list(&self) -> io::Result<QueueListing> {
+        let mut listing = QueueListing::default();
         let entries = match fs::read_dir(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(listing),
             entries => entries?,
@@ -122,13 +122,13 @@ impl Queue {
     }
 
     /// Whether the job's record says that it waits. A job that can never start is removed, with its saved environment.
-    pub fn check_waiting(&self, store: &Store, id: JobId) -> Result<bool, RecordError> {
+    pub fn check_waiting_or_remove(&self, store: &JobStore, id: JobId) -> Result<bool, RecordError> {
         match store.read(id).and_then(|_| store.progress(id)) {
-            Ok(Progress::Waiting) => return Ok(true),
-            Ok(Progress::Started(_) | Progress::Ended(..)) => self.remove(id),
+            Ok(JobProgress::Waiting) => return Ok(true),
+            Ok(JobProgress::Started(_) | JobProgress::Ended(..)) => self.remove(id),
             Err(RecordError::Missing) => {
-                let saved = fs::metadata(self.file(id, "")).and_then(|metadata| metadata.modified());
-                if saved.is_ok_and(|saved| age(saved) >= SUBMISSION_TIMEOUT) {
+                let saved_at = fs::metadata(self.file(id, "")).and_then(|metadata| metadata.modified());
+                if saved_at.is_ok_and(|saved_at| age(saved_at) >= SUBMISSION_TIMEOUT) {
                     self.remove(id);
                 }
             }

@@ -18,14 +18,14 @@ use signal_hook::iterator::Signals;
 
 use super::logins::LoginHistory;
 use super::queue::{Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
-use super::slots::{self, Candidate};
-use super::submission::{SavedDaemon, age, aged_request};
+use super::slots::{self, LaunchCandidate};
+use super::submission::{SavedDaemon, age, request_with_current_age};
 use crate::cli::exit::{Exit, Failure};
 use crate::client::notifications::Subscription;
 use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
 use crate::launch::job::caller::status::io_failure;
-use crate::launch::job::records::{End, HostProcess, Progress, Store, this_host};
+use crate::launch::job::records::{End, HostProcess, JobProgress, JobStore, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
 use crate::os::process::background;
@@ -35,7 +35,7 @@ use crate::os::{clock, logind};
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Collects the wake-ups of a burst, because each pass reads the whole queue.
-const PASS_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,33 +43,33 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A job stalls when its launch process has died this often.
-const CRASHES_MAX: u8 = 3;
+const LAUNCH_CRASHES_MAX: u8 = 3;
 
 /// The file in a job's record that receives the messages of its launch process.
 const MESSAGES_FILE: &str = "messages";
 
 /// What a new runner prints once it has registered itself.
-const READY: &str = "ready";
+const READY_MESSAGE: &str = "ready";
 
 /// Makes the runner read the queue, and starts one if there is none.
-pub(super) fn wake_or_start(store: &Store, queue: &Queue) -> Result<(), Failure> {
+pub(super) fn wake_or_start_runner(store: &JobStore, queue: &Queue) -> Result<(), Failure> {
     if queue.wake_runner() {
         return Ok(());
     }
-    let failed = io_failure("start the process that launches waiting jobs");
-    LoginHistory::of(queue).forget_refusals();
-    let mut command = command_surviving_logout(&env::current_exe().map_err(&failed)?)?;
-    let (mut reader, writer) = io::pipe().map_err(&failed)?;
+    let to_failure = io_failure("start the process that launches waiting jobs");
+    LoginHistory::for_queue(queue).forget_refusals();
+    let mut command = command_surviving_logout(&env::current_exe().map_err(&to_failure)?)?;
+    let (mut reader, writer) = io::pipe().map_err(&to_failure)?;
     command.args(["hold", "runner"]).arg(store.path()).current_dir("/");
-    command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(&failed)?).stderr(writer);
-    background::exclude_from_jobs(&mut command).spawn().map_err(&failed)?;
+    command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(&to_failure)?).stderr(writer);
+    background::set_background_process_env(&mut command).spawn().map_err(&to_failure)?;
     drop(command);
     let mut reply = String::new();
-    reader.read_to_string(&mut reply).map_err(&failed)?;
+    reader.read_to_string(&mut reply).map_err(&to_failure)?;
     match reply.trim() {
-        reply if reply.ends_with(READY) => Ok(()),
-        "" => Err(failed(io::Error::other("it was killed"))),
-        reply => Err(failed(io::Error::other(reply))),
+        reply if reply.ends_with(READY_MESSAGE) => Ok(()),
+        "" => Err(to_failure(io::Error::other("it was killed"))),
+        reply => Err(to_failure(io::Error::other(reply))),
     }
 }
 
@@ -82,7 +82,7 @@ pub(super) fn command_surviving_logout(program: &Path) -> Result<Command, Failur
 }
 
 /// Runs until the queue is empty or another runner has taken it over.
-pub(crate) fn run(store: Store) -> io::Result<()> {
+pub(crate) fn run(store: JobStore) -> io::Result<()> {
     background::close_inherited_files();
     setsid()?;
     let (sender, events) = unbounded();
@@ -91,23 +91,23 @@ pub(crate) fn run(store: Store) -> io::Result<()> {
     let to_event = |signal| if signal == RELAUNCH_SIGNAL as i32 { Event::Relaunch } else { Event::Wake };
     thread::spawn(move || signals.forever().map(to_event).try_for_each(|event| signal_sender.send(event)));
     let mut runner = Runner {
-        queue: Queue::of_host(&store, &this_host()),
+        queue: Queue::of_host(&store, &local_hostname()),
         store,
         process: HostProcess::this_process()?,
         environment: Environment::of_process(),
         jobs: BTreeMap::new(),
-        daemons: BTreeMap::new(),
-        released: Vec::new(),
+        registrations: BTreeMap::new(),
+        released_processes: Vec::new(),
         sender,
     };
     if !runner.queue.has_runner() {
         runner.queue.set_runner(&runner.process)?;
     }
     // The submitter may have been killed.
-    let _ = writeln!(io::stdout(), "{READY}");
+    let _ = writeln!(io::stdout(), "{READY_MESSAGE}");
     background::redirect_standard_streams(None, None)?;
-    while runner.is_in_charge()? {
-        runner.reap_launches();
+    while runner.try_become_active_runner()? {
+        runner.reap_launch_processes();
         runner.read_queue()?;
         if runner.jobs.is_empty() {
             // A submitter that still saw this runner has saved its job by now.
@@ -120,18 +120,18 @@ pub(crate) fn run(store: Store) -> io::Result<()> {
             continue;
         }
         runner.expire_jobs();
-        let turns = runner.register_jobs();
-        runner.assign_launches(&turns);
-        thread::sleep(PASS_INTERVAL_MIN);
+        let runnable_jobs = runner.register_jobs();
+        runner.assign_launch_processes(&runnable_jobs);
+        thread::sleep(SCAN_INTERVAL_MIN);
         for event in events.recv_timeout(POLL_INTERVAL).into_iter().chain(events.try_iter()) {
             match event {
                 Event::Wake => {}
                 Event::Relaunch => {
                     for id in runner.jobs.keys().copied().collect::<Vec<_>>() {
-                        runner.release_launch(id);
+                        runner.release_launch_process(id);
                     }
                 }
-                Event::Subscribed(daemon) => runner.daemons.entry(daemon).or_default().is_stale = true,
+                Event::Subscribed(daemon) => runner.registrations.entry(daemon).or_default().is_stale = true,
             }
         }
     }
@@ -146,14 +146,14 @@ enum Event {
 }
 
 struct Runner {
-    store: Store,
+    store: JobStore,
     queue: Queue,
     process: HostProcess,
     environment: Environment,
     jobs: BTreeMap<JobId, WaitingJob>,
-    daemons: BTreeMap<SavedDaemon, Registration>,
+    registrations: BTreeMap<SavedDaemon, DaemonRegistration>,
     /// Launch processes that are ending, or that coordinate a running job.
-    released: Vec<Child>,
+    released_processes: Vec<Child>,
     sender: Sender<Event>,
 }
 
@@ -163,20 +163,20 @@ struct WaitingJob {
     wait_limit: Option<Duration>,
     daemon: SavedDaemon,
     launch: Option<Child>,
-    last_launch: Option<Timestamp>,
-    crashes: u8,
+    last_launch_time: Option<Timestamp>,
+    crash_count: u8,
 }
 
 /// The jobs that one daemon has been told about.
 #[derive(Default)]
-struct Registration {
+struct DaemonRegistration {
     ids: BTreeSet<JobId>,
     is_stale: bool,
 }
 
 impl Runner {
     /// Returns false if another runner is registered, which is then woken.
-    fn is_in_charge(&self) -> io::Result<bool> {
+    fn try_become_active_runner(&self) -> io::Result<bool> {
         match self.queue.runner() {
             Some(runner) if runner == self.process => Ok(true),
             Some(runner) if runner.signal(WAKE_SIGNAL) => Ok(false),
@@ -184,15 +184,15 @@ impl Runner {
         }
     }
 
-    fn reap_launches(&mut self) {
-        self.released.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+    fn reap_launch_processes(&mut self) {
+        self.released_processes.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
         for (id, job) in &mut self.jobs {
             let Some(status) = job.launch.as_mut().and_then(|child| child.try_wait().ok().flatten()) else { continue };
             job.launch = None;
-            job.crashes += 1;
-            if matches!(self.store.progress(*id), Ok(Progress::Started(_) | Progress::Ended(..))) {
+            job.crash_count += 1;
+            if matches!(self.store.progress(*id), Ok(JobProgress::Started(_) | JobProgress::Ended(..))) {
                 self.queue.remove(*id);
-            } else if job.crashes >= CRASHES_MAX && self.queue.file(*id, "").exists() {
+            } else if job.crash_count >= LAUNCH_CRASHES_MAX && self.queue.file(*id, "").exists() {
                 let messages = self.store.dir(*id).join(MESSAGES_FILE);
                 self.queue.stall(*id, &format!("its launch keeps failing ({status}); see {}", messages.display()));
             }
@@ -201,9 +201,9 @@ impl Runner {
 
     fn read_queue(&mut self) -> io::Result<()> {
         let waiting = self.queue.list()?.waiting;
-        let gone: Vec<JobId> = self.jobs.keys().filter(|id| !waiting.contains(id)).copied().collect();
-        for id in gone {
-            self.release_launch(id);
+        let removed_ids: Vec<JobId> = self.jobs.keys().filter(|id| !waiting.contains(id)).copied().collect();
+        for id in removed_ids {
+            self.release_launch_process(id);
             self.jobs.remove(&id);
         }
         for id in waiting {
@@ -219,18 +219,19 @@ impl Runner {
 
     /// Returns `None` if the job is not waiting, or not yet.
     fn load(&self, id: JobId) -> Result<Option<WaitingJob>, String> {
-        if !self.queue.check_waiting(&self.store, id).map_err(|error| error.to_string())? {
+        if !self.queue.check_waiting_or_remove(&self.store, id).map_err(|error| error.to_string())? {
             return Ok(None);
         }
-        let saved = self.queue.read(id).map_err(|error| format!("cannot read its saved command: {error}"))?;
+        let saved_submission =
+            self.queue.read(id).map_err(|error| format!("cannot read its saved command: {error}"))?;
         Ok(Some(WaitingJob {
-            request: saved.request,
-            submitted: saved.submitted,
-            wait_limit: saved.wait_limit,
-            daemon: saved.daemon,
+            request: saved_submission.request,
+            submitted: saved_submission.submitted,
+            wait_limit: saved_submission.wait_limit,
+            daemon: saved_submission.daemon,
             launch: None,
-            last_launch: None,
-            crashes: 0,
+            last_launch_time: None,
+            crash_count: 0,
         }))
     }
 
@@ -251,49 +252,49 @@ impl Runner {
     /// Tells the daemons which jobs wait, and returns those whose turn it is.
     fn register_jobs(&mut self) -> BTreeSet<JobId> {
         for job in self.jobs.values() {
-            if !self.daemons.contains_key(&job.daemon) {
-                self.daemons.insert(job.daemon.clone(), Registration::default());
+            if !self.registrations.contains_key(&job.daemon) {
+                self.registrations.insert(job.daemon.clone(), DaemonRegistration::default());
                 let (daemon, environment, sender) = (job.daemon.clone(), self.environment.clone(), self.sender.clone());
                 thread::spawn(move || relay_queue_events(&daemon, &environment, &sender));
             }
         }
-        let mut turns = BTreeSet::new();
-        for (daemon, registration) in &mut self.daemons {
+        let mut runnable_jobs = BTreeSet::new();
+        for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
             jobs.sort_by_key(|job| job.submitted);
             let answer = daemon.selector().and_then(|daemon| registration.update(&daemon, &self.environment, &jobs));
             registration.is_stale = answer.is_none();
             // Without the daemon's queue, the oldest job of each shape tries. Its launch reports what is wrong.
-            turns.extend(answer.unwrap_or_else(|| {
-                let oldest: BTreeMap<u64, JobId> =
+            runnable_jobs.extend(answer.unwrap_or_else(|| {
+                let oldest_jobs: BTreeMap<u64, JobId> =
                     jobs.iter().rev().map(|job| (job.request.shape, job.request.id)).collect();
-                oldest.into_values().collect()
+                oldest_jobs.into_values().collect()
             }));
         }
-        turns
+        runnable_jobs
     }
 
-    fn assign_launches(&mut self, turns: &BTreeSet<JobId>) {
+    fn assign_launch_processes(&mut self, runnable_jobs: &BTreeSet<JobId>) {
         let mut jobs: Vec<_> =
-            self.jobs.iter().filter(|(id, job)| turns.contains(id) || job.launch.is_some()).collect();
+            self.jobs.iter().filter(|(id, job)| runnable_jobs.contains(id) || job.launch.is_some()).collect();
         jobs.sort_by_key(|(_, job)| job.submitted);
-        let candidates: Vec<Candidate> = jobs
+        let candidates: Vec<LaunchCandidate> = jobs
             .into_iter()
-            .map(|(id, job)| Candidate {
+            .map(|(id, job)| LaunchCandidate {
                 id: *id,
                 shape: job.request.shape,
                 has_process: job.launch.is_some(),
-                last_launch: job.last_launch,
+                last_launch_time: job.last_launch_time,
             })
             .collect();
         let chosen = slots::choose(&candidates, clock::now());
-        for Candidate { id, has_process, .. } in candidates {
+        for LaunchCandidate { id, has_process, .. } in candidates {
             match (has_process, chosen.contains(&id)) {
-                (true, false) => self.release_launch(id),
-                (false, true) => match self.spawn_launch(id) {
+                (true, false) => self.release_launch_process(id),
+                (false, true) => match self.spawn_launch_process(id) {
                     Ok(child) => {
                         let job = self.jobs.get_mut(&id).expect("candidates are waiting jobs");
-                        (job.launch, job.last_launch) = (Some(child), Some(clock::now()));
+                        (job.launch, job.last_launch_time) = (Some(child), Some(clock::now()));
                     }
                     Err(error) => {
                         self.queue.stall(id, &format!("cannot launch it: {error}"));
@@ -305,26 +306,26 @@ impl Runner {
         }
     }
 
-    fn spawn_launch(&self, id: JobId) -> io::Result<Child> {
+    fn spawn_launch_process(&self, id: JobId) -> io::Result<Child> {
         let mut submission = self.queue.read(id)?;
-        if let Some(agent) = LoginHistory::of(&self.queue).latest_agent() {
+        if let Some(agent) = LoginHistory::for_queue(&self.queue).latest_agent_socket() {
             submission.replace_lost_agent(agent);
         }
         let path = self.store.dir(id).join(MESSAGES_FILE);
         let messages = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        submission.spawn_launch(submission.command().stdout(Stdio::null()).stderr(messages))
+        submission.spawn_launch_process(submission.command().stdout(Stdio::null()).stderr(messages))
     }
 
     /// Stops the job's launch process, unless the job has started.
-    fn release_launch(&mut self, id: JobId) {
+    fn release_launch_process(&mut self, id: JobId) {
         if let Some(mut child) = self.jobs.get_mut(&id).and_then(|job| job.launch.take()) {
             child.stdin = None;
-            self.released.push(child);
+            self.released_processes.push(child);
         }
     }
 }
 
-impl Registration {
+impl DaemonRegistration {
     /// Sends the changes, and returns the jobs whose turn it is. `jobs` are in the order of submission.
     fn update(
         &mut self,
@@ -334,15 +335,15 @@ impl Registration {
     ) -> Option<Vec<JobId>> {
         let mut client = Client::connect(daemon, environment).ok()?;
         let ids: BTreeSet<JobId> = jobs.iter().map(|job| job.request.id).collect();
-        let gone: Vec<JobId> = self.ids.difference(&ids).copied().collect();
-        if !gone.is_empty() {
-            client.dequeue(&gone).ok()?;
+        let removed_ids: Vec<JobId> = self.ids.difference(&ids).copied().collect();
+        if !removed_ids.is_empty() {
+            client.dequeue(&removed_ids).ok()?;
         }
         let is_new = |job: &&&WaitingJob| self.is_stale || !self.ids.contains(&job.request.id);
         let new: Vec<JobRequest> =
-            jobs.iter().filter(is_new).map(|job| aged_request(&job.request, job.submitted)).collect();
+            jobs.iter().filter(is_new).map(|job| request_with_current_age(&job.request, job.submitted)).collect();
         self.ids = ids;
-        if new.is_empty() { client.queue_turns().ok() } else { client.enqueue(&new).ok() }
+        if new.is_empty() { client.jobs_allowed_to_claim().ok() } else { client.enqueue(&new).ok() }
     }
 }
 
@@ -350,7 +351,7 @@ fn relay_queue_events(daemon: &SavedDaemon, environment: &Environment, sender: &
     let Some(selector) = daemon.selector() else { return };
     loop {
         let next_attempt = clock::now().after(RECONNECT_INTERVAL);
-        if let Ok(mut subscription) = Subscription::open_turns(&selector, environment) {
+        if let Ok(mut subscription) = Subscription::subscribe_to_queue(&selector, environment) {
             let _ = sender.send(Event::Subscribed(daemon.clone()));
             while subscription.wait(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
                 let _ = sender.send(Event::Wake);

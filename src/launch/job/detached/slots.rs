@@ -9,60 +9,65 @@ use std::time::Duration;
 use crate::model::Timestamp;
 use crate::model::job::JobId;
 
-const PROCESSES_MAX: usize = 8;
+const LAUNCH_PROCESSES_MAX: usize = 8;
 
 /// How long a job may keep a process that another job needs. It covers a slow login.
 const TIME_SLICE: Duration = Duration::from_secs(15);
 
 /// A job that has its turn or a process.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Candidate {
+pub(super) struct LaunchCandidate {
     pub id: JobId,
     pub shape: u64,
     pub has_process: bool,
     /// When its latest process was started.
-    pub last_launch: Option<Timestamp>,
+    pub last_launch_time: Option<Timestamp>,
 }
 
 /// Returns the jobs that should have a process. `candidates` are in the order of submission.
-pub(super) fn choose(candidates: &[Candidate], now: Timestamp) -> Vec<JobId> {
+pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobId> {
     // The first job of each shape comes before the second of any.
     let mut counts = BTreeMap::<u64, usize>::new();
-    let mut ranked: Vec<(usize, &Candidate)> = candidates
+    let mut ranked: Vec<(usize, &LaunchCandidate)> = candidates
         .iter()
         .map(|job| (*counts.entry(job.shape).and_modify(|count| *count += 1).or_default(), job))
         .collect();
     ranked.sort_by_key(|(rank, _)| *rank);
-    let mut claims: Vec<_> = ranked
+    let mut sort_keys: Vec<_> = ranked
         .into_iter()
         .enumerate()
         .map(|(position, (_, job))| {
-            let is_oldest = position < PROCESSES_MAX / 2;
-            let is_within_slice = job.last_launch.is_some_and(|start| now.since(start) < TIME_SLICE);
-            let keeps_process = job.has_process && (is_oldest || is_within_slice);
-            (!keeps_process, !is_oldest, job.has_process, job.last_launch, position, job.id)
+            let is_among_oldest = position < LAUNCH_PROCESSES_MAX / 2;
+            let is_within_time_slice = job.last_launch_time.is_some_and(|start| now.since(start) < TIME_SLICE);
+            let keeps_process = job.has_process && (is_among_oldest || is_within_time_slice);
+            (!keeps_process, !is_among_oldest, job.has_process, job.last_launch_time, position, job.id)
         })
         .collect();
-    claims.sort_unstable();
-    claims.into_iter().take(PROCESSES_MAX).map(|(.., id)| id).collect()
+    sort_keys.sort_unstable();
+    sort_keys.into_iter().take(LAUNCH_PROCESSES_MAX).map(|(.., id)| id).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn jobs(shapes: impl IntoIterator<Item = u64>) -> Vec<Candidate> {
-        let job = |(id, shape)| Candidate { id: JobId::from_random(id), shape, has_process: false, last_launch: None };
+    fn jobs(shapes: impl IntoIterator<Item = u64>) -> Vec<LaunchCandidate> {
+        let job = |(id, shape)| LaunchCandidate {
+            id: JobId::from_random(id),
+            shape,
+            has_process: false,
+            last_launch_time: None,
+        };
         (0..).zip(shapes).map(job).collect()
     }
 
     /// Applies the choice at this second, and returns the numbers of the chosen jobs.
-    fn apply(jobs: &mut [Candidate], second: i64) -> Vec<u64> {
+    fn apply(jobs: &mut [LaunchCandidate], second: i64) -> Vec<u64> {
         let now = Timestamp::from_micros(second * 1_000_000);
         let chosen = choose(jobs, now);
         for job in jobs.iter_mut() {
             if chosen.contains(&job.id) && !job.has_process {
-                job.last_launch = Some(now);
+                job.last_launch_time = Some(now);
             }
             job.has_process = chosen.contains(&job.id);
         }
@@ -79,13 +84,13 @@ mod tests {
     }
 
     #[test]
-    fn processes_stay_while_no_job_needs_them() {
+    fn launch_processes_are_not_rotated_without_contention() {
         let mut jobs = jobs(0..8);
         assert_eq!(apply(&mut jobs, 0), apply(&mut jobs, 1000));
     }
 
     #[test]
-    fn every_shape_gets_a_process_first() {
+    fn launch_processes_are_spread_across_distinct_job_requirements() {
         assert_eq!(apply(&mut jobs([1, 1, 1, 1, 2, 2, 2, 2, 3, 3]), 0), [0, 1, 2, 4, 5, 6, 8, 9]);
     }
 }

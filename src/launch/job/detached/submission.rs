@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::{DaemonLocation, DaemonSelector};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::frames::{self, ProcessSettings};
-use crate::launch::job::records::{JobRecord, Store};
+use crate::launch::job::records::{JobRecord, JobStore};
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::job::JobRequest;
@@ -60,7 +60,7 @@ impl SavedDaemon {
 
 impl Submission {
     /// Describes the job that this process was started to submit.
-    pub(super) fn capture(record: JobRecord, plan: &JobPlan, wait_limit: Option<Duration>, store: &Store) -> Self {
+    pub(super) fn capture(record: JobRecord, plan: &JobPlan, wait_limit: Option<Duration>, store: &JobStore) -> Self {
         Self {
             arguments: env::args_os().collect(),
             record,
@@ -100,8 +100,8 @@ impl Submission {
         }
     }
 
-    pub(super) fn store(&self) -> Store {
-        Store::at(PathBuf::from(&self.store))
+    pub(super) fn store(&self) -> JobStore {
+        JobStore::at(PathBuf::from(&self.store))
     }
 
     /// Whether the launch process stays to coordinate the job's hosts.
@@ -141,7 +141,7 @@ impl Submission {
     }
 
     /// Turns `peermon` into the job's launch process. Closing the child's input stops it, unless the job has started.
-    pub(super) fn spawn_launch(&self, peermon: &mut Command) -> io::Result<Child> {
+    pub(super) fn spawn_launch_process(&self, peermon: &mut Command) -> io::Result<Child> {
         let bytes = self.encode()?;
         peermon.args(["hold", "launch", &self.record.id.to_string()]).stdin(Stdio::piped());
         let mut child = peermon.env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1").spawn()?;
@@ -157,6 +157,6 @@ pub(super) fn age(submitted: SystemTime) -> Duration {
 }
 
 /// The request with its current age.
-pub(super) fn aged_request(request: &JobRequest, submitted: SystemTime) -> JobRequest {
+pub(super) fn request_with_current_age(request: &JobRequest, submitted: SystemTime) -> JobRequest {
     JobRequest { age_seconds: u32::try_from(age(submitted).as_secs()).unwrap_or(u32::MAX), ..request.clone() }
 }

@@ -6,14 +6,14 @@ use std::path::{self, Path};
 use std::process::Stdio;
 
 use super::logins::LoginHistory;
-use super::precheck::{self, Verdict};
+use super::precheck::{self, PrecheckOutcome};
 use super::queue::Queue;
-use super::{Submission, report_resumed, requeue_stalled, runner};
+use super::{Submission, report_resumed_jobs, requeue_stalled_jobs, runner};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_failure;
-use crate::launch::job::records::{End, JobRecord, SshArgs, Store, this_host};
+use crate::launch::job::records::{End, JobRecord, JobStore, SshArgs, local_hostname};
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::options::SshOptions;
@@ -34,7 +34,7 @@ pub(crate) fn submit(
     log: Option<&Path>,
 ) -> Result<i32, Failure> {
     let console = plan.console.clone();
-    let store = Store::open(&launcher.query.settings.environment).map_err(io_failure("find the job records"))?;
+    let store = JobStore::open(&launcher.query.settings.environment).map_err(io_failure("find the job records"))?;
     let record = build_record(&plan, &launcher.login.options, log);
     let queue = Queue::of_host(&store, &record.origin);
     let table = reserver.check_request(&launcher.query, &console)?.table;
@@ -45,22 +45,24 @@ pub(crate) fn submit(
     }
     // A job that may not wait would expire in the queue before its first attempt.
     if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
-        match precheck::check(&submission.record, &mut plan, &mut launcher, &table, &LoginHistory::of(&queue))? {
-            Verdict::Unattended => return enqueue(&submission.into_unattended(), &store, &queue, &console).map(|()| 0),
-            Verdict::NeedsUser(host) => {
+        match precheck::check(&submission.record, &mut plan, &mut launcher, &table, &LoginHistory::for_queue(&queue))? {
+            PrecheckOutcome::Unattended => {
+                return enqueue(&submission.into_unattended(), &store, &queue, &console).map(|()| 0);
+            }
+            PrecheckOutcome::NeedsInteractiveLogin(host) => {
                 let is_forwarded = SshAgentState::detect() == SshAgentState::Forwarded;
-                let need =
+                let required_input =
                     if is_forwarded { "your forwarded ssh agent or a password" } else { "a password or an answer" };
                 console.info(format_args!(
-                    "the login to {host} needs {need}, so this command waits until the job has started; \
+                    "the login to {host} needs {required_input}, so this command waits until the job has started; \
                      'peermon ssh-config prepare' shows how to allow unattended logins"
                 ));
             }
         }
     }
     queue.check_writable().map_err(queue.failure("write to"))?;
-    super::resume(&store, &console);
-    launch_attended(&submission, &console)
+    super::resume_local_jobs(&store, &console);
+    launch_interactively(&submission, &console)
 }
 
 fn build_record(plan: &JobPlan, ssh: &SshOptions, log: Option<&Path>) -> JobRecord {
@@ -71,7 +73,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, log: Option<&Path>) -> JobReco
     JobRecord {
         id: request.id,
         name: request.label.clone(),
-        origin: this_host(),
+        origin: local_hostname(),
         submitted_at: clock::wall_seconds(),
         resources: request.resources,
         host_count: request.hosts,
@@ -87,17 +89,17 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, log: Option<&Path>) -> JobReco
 }
 
 /// Queues the job, or fails and leaves nothing of it. It is accepted once its record exists.
-fn enqueue(submission: &Submission, store: &Store, queue: &Queue, console: &Console) -> Result<(), Failure> {
+fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &Console) -> Result<(), Failure> {
     let (id, listing) = (submission.record.id, queue.list().map_err(queue.failure("read"))?);
     if listing.waiting.len() + listing.stalled.len() >= QUEUED_JOBS_MAX {
-        super::resume(store, console);
+        super::resume_local_jobs(store, console);
         let message = format!("you already have {QUEUED_JOBS_MAX} jobs waiting on this host, which is the limit");
         return Err(Failure::new(Exit::Failed, message, "submit more when some have started, or use 'peermon cancel'"));
     }
-    let resumed = requeue_stalled(store, queue, &listing)?;
+    let resumed_count = requeue_stalled_jobs(store, queue, &listing)?;
     queue.add(submission).map_err(queue.failure("write to"))?;
     store.create(&submission.record, None).map_err(queue.failure("write to")).inspect_err(|_| queue.remove(id))?;
-    if let Err(failure) = runner::wake_or_start(store, queue) {
+    if let Err(failure) = runner::wake_or_start_runner(store, queue) {
         // Another submission's runner may have started the job.
         if store.end_before_start(id, &End::now(JobState::Failed, None, None)).unwrap_or(true) {
             let _ = store.remove(id);
@@ -105,18 +107,19 @@ fn enqueue(submission: &Submission, store: &Store, queue: &Queue, console: &Cons
             return Err(failure);
         }
     }
-    report_resumed(resumed, console);
+    report_resumed_jobs(resumed_count, console);
     console.print(&format!("{id}\n"))
 }
 
 /// Launches the job while the user can still answer ssh, and returns once it has started.
-fn launch_attended(submission: &Submission, console: &Console) -> Result<i32, Failure> {
+fn launch_interactively(submission: &Submission, console: &Console) -> Result<i32, Failure> {
     let mut command = if submission.has_coordinator() {
         runner::command_surviving_logout(submission.program())?
     } else {
         submission.command()
     };
-    let mut child = submission.spawn_launch(command.stdout(Stdio::piped())).map_err(io_failure("launch the job"))?;
+    let mut child =
+        submission.spawn_launch_process(command.stdout(Stdio::piped())).map_err(io_failure("launch the job"))?;
     let mut id = String::new();
     child.stdout.take().expect("stdout is piped").read_to_string(&mut id).map_err(io_failure("launch the job"))?;
     console.print(&id)?;

@@ -58,8 +58,12 @@ struct OsText(#[serde(with = "os_text")] OsString);
 
 impl From<StoredSshArgs> for SshArgs {
     fn from(StoredSshArgs { login, options, config }: StoredSshArgs) -> Self {
-        let inner = |OsText(text)| text;
-        Self { login: login.map(inner), options: options.into_iter().map(inner).collect(), config: config.map(inner) }
+        let to_os_string = |OsText(text)| text;
+        Self {
+            login: login.map(to_os_string),
+            options: options.into_iter().map(to_os_string).collect(),
+            config: config.map(to_os_string),
+        }
     }
 }
 
@@ -105,7 +109,7 @@ impl End {
 
 /// How far a job has got, according to its files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum JobProgress {
     Waiting,
     Started(Start),
     Ended(Option<Start>, End),
@@ -127,7 +131,7 @@ pub(crate) enum RecordError {
     #[error("{} is damaged ({reason})", path.display())]
     Damaged { path: PathBuf, reason: String },
     #[error("{} was written by a newer peermon (format {version})", path.display())]
-    Newer { path: PathBuf, version: u64 },
+    NewerFormat { path: PathBuf, version: u64 },
     #[error("cannot read {}: {error}", path.display())]
     Io { path: PathBuf, error: io::Error },
 }
@@ -147,10 +151,11 @@ pub(super) fn decode<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, 
     struct Header {
         version: std::num::NonZeroU64,
     }
-    let damaged = |error: serde_json::Error| RecordError::Damaged { path: path.to_owned(), reason: error.to_string() };
-    match serde_json::from_str::<Header>(text).map_err(damaged)?.version.get() {
-        FORMAT_VERSION => serde_json::from_str(text).map_err(damaged),
-        version => Err(RecordError::Newer { path: path.to_owned(), version }),
+    let to_damaged_error =
+        |error: serde_json::Error| RecordError::Damaged { path: path.to_owned(), reason: error.to_string() };
+    match serde_json::from_str::<Header>(text).map_err(to_damaged_error)?.version.get() {
+        FORMAT_VERSION => serde_json::from_str(text).map_err(to_damaged_error),
+        version => Err(RecordError::NewerFormat { path: path.to_owned(), version }),
     }
 }
 

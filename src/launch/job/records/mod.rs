@@ -17,6 +17,6 @@ mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use format::{End, JobRecord, Progress, RecordError, SshArgs, Start};
-pub(crate) use process::{HostProcess, this_host};
-pub(crate) use store::{Store, StoredJob};
+pub(crate) use format::{End, JobProgress, JobRecord, RecordError, SshArgs, Start};
+pub(crate) use process::{HostProcess, local_hostname};
+pub(crate) use store::{JobStore, StoredJob};

@@ -24,7 +24,7 @@ pub(crate) struct HostProcess {
 }
 
 /// The kernel's name for this host.
-pub(crate) fn this_host() -> String {
+pub(crate) fn local_hostname() -> String {
     gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
@@ -37,7 +37,7 @@ impl HostProcess {
     pub fn from_pid(pid: u32) -> io::Result<Self> {
         let process = ProcessIdentity::from_pid(pid).ok_or(io::ErrorKind::NotFound)?;
         Ok(Self {
-            host: this_host(),
+            host: local_hostname(),
             boot_id: procfs::sys::kernel::random::boot_id().map_err(io::Error::other)?,
             pid_namespace: fs::metadata("/proc/self/ns/pid")?.ino(),
             pid: pid.cast_signed(),
@@ -47,8 +47,8 @@ impl HostProcess {
 
     /// Returns `None` for a process on another host or in another container.
     pub fn is_running(&self) -> Option<bool> {
-        static CURRENT: LazyLock<Option<HostProcess>> = LazyLock::new(|| HostProcess::this_process().ok());
-        let current = CURRENT.as_ref()?;
+        static CURRENT_PROCESS: LazyLock<Option<HostProcess>> = LazyLock::new(|| HostProcess::this_process().ok());
+        let current = CURRENT_PROCESS.as_ref()?;
         if self.boot_id != current.boot_id {
             return (self.host == current.host).then_some(false);
         }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn liveness_depends_on_host_and_boot() {
+    fn process_liveness_check_uses_host_name_and_boot_id() {
         let own = HostProcess::this_process().unwrap();
         let rebooted = HostProcess { boot_id: "earlier".to_owned(), ..own.clone() };
         assert_eq!(own.is_running(), Some(true));

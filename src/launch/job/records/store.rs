@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::format::{Decision, End, JobRecord, Progress, RecordError, Start, decode, encode};
+use super::format::{Decision, End, JobProgress, JobRecord, RecordError, Start, decode, encode};
 use crate::config::Environment;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::{atomic_file, text_file};
@@ -35,16 +35,16 @@ const RECORDS_PER_THREAD_MIN: usize = 32;
 
 /// The directory of a user's records.
 #[derive(Clone, Debug)]
-pub(crate) struct Store(PathBuf);
+pub(crate) struct JobStore(PathBuf);
 
 /// Everything that a record says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredJob {
     pub record: JobRecord,
-    pub progress: Progress,
+    pub progress: JobProgress,
 }
 
-impl Store {
+impl JobStore {
     /// Locates the current user's store. The first record creates the directory.
     pub fn open(environment: &Environment) -> io::Result<Self> {
         let state = environment.state_folder.as_ref().ok_or_else(|| io::Error::other("no home directory is known"))?;
@@ -91,21 +91,21 @@ impl Store {
         Err(RecordError::Damaged { path, reason })
     }
 
-    pub fn progress(&self, id: JobId) -> Result<Progress, RecordError> {
+    pub fn progress(&self, id: JobId) -> Result<JobProgress, RecordError> {
         let (start_path, end_path) = (self.dir(id).join(START_FILE), self.dir(id).join(END_FILE));
         let (start, end, path) = match read_file(&start_path)? {
-            None if self.dir(id).exists() => return Ok(Progress::Waiting),
+            None if self.dir(id).exists() => return Ok(JobProgress::Waiting),
             None => return Err(RecordError::Missing),
             Some(Decision::Ended(end)) => (None, end, start_path),
             Some(Decision::Started(start)) => match read_file::<End>(&end_path)? {
-                None => return Ok(Progress::Started(start)),
+                None => return Ok(JobProgress::Started(start)),
                 Some(end) => (Some(start), end, end_path),
             },
         };
         if !end.is_final() {
             return Err(RecordError::Damaged { path, reason: format!("a job cannot end as {}", end.state.name()) });
         }
-        Ok(Progress::Ended(start, end))
+        Ok(JobProgress::Ended(start, end))
     }
 
     pub fn load(&self, id: JobId) -> Result<StoredJob, RecordError> {
@@ -120,10 +120,11 @@ impl Store {
             .filter_map(|name| name.parse().ok().filter(|id: &JobId| id.to_string() == *name))
             .collect();
         ids.sort_unstable();
-        let share = ids.len().div_ceil(READER_THREADS_MAX).max(RECORDS_PER_THREAD_MIN);
+        let chunk_size = ids.len().div_ceil(READER_THREADS_MAX).max(RECORDS_PER_THREAD_MIN);
         let load = |ids: &[JobId]| ids.iter().map(|id| (*id, self.load(*id))).collect::<Vec<_>>();
         thread::scope(|scope| {
-            let readers = ids.chunks(share).map(|ids| thread::Builder::new().spawn_scoped(scope, move || load(ids)));
+            let readers =
+                ids.chunks(chunk_size).map(|ids| thread::Builder::new().spawn_scoped(scope, move || load(ids)));
             let readers = readers.collect::<io::Result<Vec<_>>>()?;
             let jobs = readers.into_iter().flat_map(|reader| reader.join().expect("a panic ends the process"));
             Ok(jobs.filter(|(_, job)| !matches!(job, Err(RecordError::Missing))).collect())
@@ -176,7 +177,7 @@ impl Store {
 
     /// Removes the record if the job ended 30 days ago, and returns whether it did. A log is never removed.
     pub fn remove_if_expired(&self, StoredJob { record, progress }: &StoredJob) -> bool {
-        matches!(progress, Progress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) >= RETENTION_SECONDS)
+        matches!(progress, JobProgress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) >= RETENTION_SECONDS)
             && !record.log.starts_with(self.dir(record.id))
             && self.remove(record.id).is_ok()
     }

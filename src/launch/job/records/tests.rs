@@ -43,16 +43,16 @@ fn failure() -> End {
     End { at: 1_800_003_660, state: JobState::Failed, exit_code: Some(3), message: None }
 }
 
-fn store_with_job() -> (tempfile::TempDir, Store, JobId) {
+fn store_with_job() -> (tempfile::TempDir, JobStore, JobId) {
     let dir = tempfile::tempdir().unwrap();
-    let (store, record) = (Store::at(dir.path().join("jobs")), sample_record("kq3vx7ab"));
+    let (store, record) = (JobStore::at(dir.path().join("jobs")), sample_record("kq3vx7ab"));
     store.create(&record, None).unwrap();
     (dir, store, record.id)
 }
 
 #[test]
 fn version_1_files_match_golden_fixtures() {
-    let golden = Store::at(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/job-records"));
+    let golden = JobStore::at(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/job-records"));
     let (_dir, store, failed) = store_with_job();
     assert!(store.start(failed, &sample_start()).unwrap());
     store.end(failed, &failure()).unwrap();
@@ -69,12 +69,12 @@ fn version_1_files_match_golden_fixtures() {
     assert!(store.end_before_start(cancelled.id, &end).unwrap());
 
     assert_eq!(golden.read(failed).unwrap(), sample_record("kq3vx7ab"));
-    assert_eq!(golden.progress(failed).unwrap(), Progress::Ended(Some(sample_start()), failure()));
+    assert_eq!(golden.progress(failed).unwrap(), JobProgress::Ended(Some(sample_start()), failure()));
     assert_eq!(golden.read(cancelled.id).unwrap(), cancelled);
-    assert_eq!(golden.progress(cancelled.id).unwrap(), Progress::Ended(None, end));
+    assert_eq!(golden.progress(cancelled.id).unwrap(), JobProgress::Ended(None, end));
     for id in [failed, cancelled.id] {
         for name in ["job.json", "start.json", "end.json"] {
-            let read = |store: &Store| fs::read_to_string(store.dir(id).join(name)).ok();
+            let read = |store: &JobStore| fs::read_to_string(store.dir(id).join(name)).ok();
             assert_eq!(read(&store), read(&golden), "{id}/{name}");
         }
     }
@@ -91,29 +91,29 @@ fn records_are_private_and_never_overwritten() {
 }
 
 #[test]
-fn first_start_or_cancellation_wins() {
+fn only_first_start_or_cancellation_is_recorded() {
     let (_dir, store, id) = store_with_job();
-    assert_eq!(store.progress(id).unwrap(), Progress::Waiting);
+    assert_eq!(store.progress(id).unwrap(), JobProgress::Waiting);
     assert!(store.start(id, &sample_start()).unwrap());
     assert!(!store.start(id, &Start { at: 1, ..sample_start() }).unwrap());
     assert!(!store.end_before_start(id, &failure()).unwrap());
-    assert_eq!(store.progress(id).unwrap(), Progress::Started(sample_start()));
+    assert_eq!(store.progress(id).unwrap(), JobProgress::Started(sample_start()));
 
     let (_dir, store, id) = store_with_job();
     assert!(store.end_before_start(id, &failure()).unwrap());
     assert!(!store.start(id, &sample_start()).unwrap());
-    assert_eq!(store.progress(id).unwrap(), Progress::Ended(None, failure()));
+    assert_eq!(store.progress(id).unwrap(), JobProgress::Ended(None, failure()));
 }
 
 #[test]
-fn only_a_lost_end_is_replaced() {
+fn final_job_state_is_overwritten_only_if_lost() {
     let (_dir, store, id) = store_with_job();
     store.start(id, &sample_start()).unwrap();
     let [lost, done] = [JobState::Lost, JobState::Done].map(|state| End::now(state, None, None));
     for end in [&lost, &failure(), &lost, &done] {
         store.end(id, end).unwrap();
     }
-    assert_eq!(store.progress(id).unwrap(), Progress::Ended(Some(sample_start()), failure()));
+    assert_eq!(store.progress(id).unwrap(), JobProgress::Ended(Some(sample_start()), failure()));
 }
 
 #[test]

@@ -31,11 +31,11 @@ static LOG: OnceLock<File> = OnceLock::new();
 static LOG_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 static IS_START_PERMITTED: AtomicBool = AtomicBool::new(false);
-static HAS_CALLER_LEFT: AtomicBool = AtomicBool::new(false);
+static IS_CALLER_DISCONNECTED: AtomicBool = AtomicBool::new(false);
 static IS_DETACHED: AtomicBool = AtomicBool::new(false);
 
 pub(super) enum Event {
-    Contact,
+    CallerAlive,
     Disconnected,
     /// The caller asks to stop the job.
     Stop(Signal),
@@ -46,7 +46,7 @@ pub(super) enum Event {
     Withdraw(WorkerStopReason),
     OutputClosed,
     ChildEnded(Pid, JobEnd),
-    Reported,
+    ReportSent,
 }
 
 /// Runs `task` on a thread and delivers its result.
@@ -61,7 +61,7 @@ pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
         SupervisorMessage::Stdout(bytes) | SupervisorMessage::Stderr(bytes) => write_to_log(bytes),
         _ => {}
     }
-    let _other_writers = io::stdout().lock();
+    let _stdout_lock = io::stdout().lock();
     if IS_DETACHED.load(Ordering::SeqCst) {
         Err(io::ErrorKind::NotConnected.into())
     } else {
@@ -93,8 +93,8 @@ pub(super) fn is_start_permitted() -> bool {
     IS_START_PERMITTED.load(Ordering::SeqCst)
 }
 
-pub(super) fn has_caller_left() -> bool {
-    HAS_CALLER_LEFT.load(Ordering::SeqCst)
+pub(super) fn is_caller_disconnected() -> bool {
+    IS_CALLER_DISCONNECTED.load(Ordering::SeqCst)
 }
 
 /// Closes the channel. The log becomes the error stream, to which the holder writes its notices.
@@ -119,12 +119,12 @@ pub(super) fn send_heartbeats() {
 }
 
 /// Sends one of the job's output streams to the caller.
-pub(super) fn forward_output_to_caller(mut output: impl Read, to_report: fn(ByteBuf) -> SupervisorMessage) -> Event {
+pub(super) fn forward_output_to_caller(mut output: impl Read, to_message: fn(ByteBuf) -> SupervisorMessage) -> Event {
     while let Ok(Some(bytes)) = frames::read_output_chunk(&mut output) {
         BLOCKED_OUTPUT_THREADS.fetch_add(1, Ordering::Relaxed);
         RELAYED_BYTES.fetch_add(bytes.len(), Ordering::Relaxed);
         // Keep reading if the caller is gone, so that the job can still print while it shuts down.
-        let _ = send_to_caller(&to_report(bytes));
+        let _ = send_to_caller(&to_message(bytes));
         BLOCKED_OUTPUT_THREADS.fetch_sub(1, Ordering::Relaxed);
     }
     Event::OutputClosed
@@ -154,7 +154,7 @@ pub(super) fn write_input(mut stdin: File, chunks: &Receiver<Option<ByteBuf>>) -
 
 pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Sender<Event>) -> Event {
     while let Ok(message) = frames::read(io::stdin().lock()) {
-        let _ = events.send(Event::Contact);
+        let _ = events.send(Event::CallerAlive);
         match message {
             ControlMessage::Heartbeat => {}
             ControlMessage::Input(bytes) => drop(input.send(Some(bytes))),
@@ -170,7 +170,7 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
             }
         }
     }
-    HAS_CALLER_LEFT.store(true, Ordering::SeqCst);
+    IS_CALLER_DISCONNECTED.store(true, Ordering::SeqCst);
     // A detached job needs its caller only for the permission.
-    if LOG.get().is_some() && is_start_permitted() { Event::Contact } else { Event::Disconnected }
+    if LOG.get().is_some() && is_start_permitted() { Event::CallerAlive } else { Event::Disconnected }
 }

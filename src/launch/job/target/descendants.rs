@@ -15,7 +15,7 @@ use procfs::process::{Process, Stat};
 use rustix::io::Errno;
 use rustix::process::WaitOptions;
 
-use super::processes::{has_variable, running_processes};
+use super::processes::{has_env_entry, running_processes};
 use crate::launch::job::frames::JobEnd;
 use crate::os::process::background::BACKGROUND_VAR;
 
@@ -59,16 +59,17 @@ impl Descendants {
         for stat in running_processes() {
             children.entry(stat.ppid).or_default().push(stat);
         }
-        let (marker, cleanup_watchdog) = (format!("{BACKGROUND_VAR}=1"), self.cleanup_watchdog.id().cast_signed());
+        let (background_env_entry, cleanup_watchdog) =
+            (format!("{BACKGROUND_VAR}=1"), self.cleanup_watchdog.id().cast_signed());
         let (mut found, mut parents) = (Vec::new(), vec![Pid::this().as_raw()]);
         while let Some(parent) = parents.pop() {
             for stat in children.remove(&parent).unwrap_or_default() {
-                let is_older = match stat.starttime.cmp(&self.start_time) {
+                let predates_job = match stat.starttime.cmp(&self.start_time) {
                     // Start times have a resolution of 10 ms.
                     Ordering::Equal => stat.pid < self.group.as_raw(),
                     order => order.is_lt(),
                 };
-                if !is_older && stat.pid != cleanup_watchdog && !has_variable(stat.pid, &marker) {
+                if !predates_job && stat.pid != cleanup_watchdog && !has_env_entry(stat.pid, &background_env_entry) {
                     parents.push(stat.pid);
                     found.push(stat);
                 }

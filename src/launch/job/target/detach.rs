@@ -15,7 +15,7 @@ use crate::launch::job::frames::{
     CANCEL_SIGNAL, EXIT_TIME_LIMIT, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage,
 };
 use crate::launch::job::paths;
-use crate::launch::job::records::{End, HostProcess, JobRecord, Progress, Start, Store};
+use crate::launch::job::records::{End, HostProcess, JobProgress, JobRecord, JobStore, Start};
 use crate::model::HostName;
 use crate::model::job::JobState;
 use crate::os::{clock, logind};
@@ -35,29 +35,29 @@ pub(crate) fn start_supervisor() -> io::Result<()> {
 pub(super) struct DetachedJob {
     record: JobRecord,
     start: Start,
-    callers_store: Store,
+    caller_store: JobStore,
     /// The store that has the record, once it is known.
-    store: Option<Store>,
+    store: Option<JobStore>,
 }
 
 impl DetachedJob {
     /// Leaves the login's session, opens the log, and tells the caller which process will own the job.
-    pub fn prepare(spec: &JobSpec, record: &JobRecord, host: &HostName, callers_store: &Path) -> Result<Self, JobEnd> {
-        let failed = |error: io::Error| JobEnd::SetupFailed(format!("cannot detach the job: {error}"));
-        setsid().map_err(|error| failed(error.into()))?;
+    pub fn prepare(spec: &JobSpec, record: &JobRecord, host: &HostName, caller_store: &Path) -> Result<Self, JobEnd> {
+        let to_setup_error = |error: io::Error| JobEnd::SetupFailed(format!("cannot detach the job: {error}"));
+        setsid().map_err(|error| to_setup_error(error.into()))?;
         if let Some(settings) = spec.process {
             umask(Mode::from_bits_truncate(settings.umask));
         }
         paths::check_directory(spec)?;
         channel::set_log(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
-        let owner = HostProcess::this_process().map_err(failed)?;
+        let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
         let start = Start { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };
-        Ok(Self { record: record.clone(), start, callers_store: Store::at(callers_store.to_owned()), store: None })
+        Ok(Self { record: record.clone(), start, caller_store: JobStore::at(caller_store.to_owned()), store: None })
     }
 
     /// Lets the caller go, now that the command has started.
-    pub fn take_over(&mut self) {
+    pub fn detach_from_caller(&mut self) {
         // First, so that nobody who sees the job running finds no record here.
         if let Err(error) = self.find_store() {
             channel::warn(&format!("cannot write the job's record: {error}"));
@@ -72,15 +72,16 @@ impl DetachedJob {
             self.record_end(end, signal);
             return true;
         }
-        let is_own = |progress| matches!(progress, Progress::Started(start) if start.owner == self.start.owner);
-        let is_recorded = self.callers_store.progress(self.record.id).is_ok_and(is_own);
+        let is_started_by_self =
+            |progress| matches!(progress, JobProgress::Started(start) if start.owner == self.start.owner);
+        let is_recorded = self.caller_store.progress(self.record.id).is_ok_and(is_started_by_self);
         if is_recorded && signal.is_some() {
             self.record_end(end, signal);
         } else if is_recorded {
             let message = "its launch was interrupted, and the command never ran";
             self.write_end(End::now(JobState::Lost, None, Some(message.to_owned())));
         }
-        !channel::has_caller_left() && signal.is_none_or(|signal| signal == CANCEL_SIGNAL)
+        !channel::is_caller_disconnected() && signal.is_none_or(|signal| signal == CANCEL_SIGNAL)
     }
 
     /// `signal` is the first that the supervisor itself received.
@@ -94,8 +95,8 @@ impl DetachedJob {
             channel::write_notice_to_log(message);
         }
         if let Some(error) = channel::log_error() {
-            let earlier = end.message.map_or_else(String::new, |message| message + "; ");
-            end.message = Some(format!("{earlier}the log is incomplete: {error}"));
+            let message_prefix = end.message.map_or_else(String::new, |message| message + "; ");
+            end.message = Some(format!("{message_prefix}the log is incomplete: {error}"));
         }
         if let Err(error) = self.find_store().and_then(|store| store.end(self.record.id, &end)) {
             let code = end.exit_code.map_or_else(String::new, |code| format!(", exit status {code}"));
@@ -104,20 +105,20 @@ impl DetachedJob {
     }
 
     /// The caller's store if it is shared, and otherwise this host's, which gets a copy of the record.
-    fn find_store(&mut self) -> io::Result<Store> {
+    fn find_store(&mut self) -> io::Result<JobStore> {
         if let Some(store) = &self.store {
             return Ok(store.clone());
         }
-        let has_record = |store: &Store| access(&store.dir(self.record.id), AccessFlags::W_OK).is_ok();
-        let store = if has_record(&self.callers_store) {
-            self.callers_store.clone()
+        let has_record = |store: &JobStore| access(&store.dir(self.record.id), AccessFlags::W_OK).is_ok();
+        let store = if has_record(&self.caller_store) {
+            self.caller_store.clone()
         } else {
-            let own = Store::open(&Environment::of_process())?;
-            if !has_record(&own) {
-                own.create(&self.record, Some(&self.start))?;
-                own.prune();
+            let local_store = JobStore::open(&Environment::of_process())?;
+            if !has_record(&local_store) {
+                local_store.create(&self.record, Some(&self.start))?;
+                local_store.prune();
             }
-            own
+            local_store
         };
         Ok(self.store.insert(store).clone())
     }

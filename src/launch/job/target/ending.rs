@@ -41,13 +41,14 @@ pub(super) fn end_job(
         // A worker's `--retire` command has a grace period of its own.
         wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running());
     }
-    let mut known = BTreeSet::from([leader]);
+    let mut known_processes = BTreeSet::from([leader]);
     let mut signal_remaining = |signals: &[Signal]| {
         // One pass can miss a process that forks and exits while the pass runs.
-        known = job.find_all(&known);
-        known = job.find_all(&known);
+        known_processes = job.find_all(&known_processes);
+        known_processes = job.find_all(&known_processes);
         // A supervisor may still be delivering output to a slow reader.
-        let remaining: Vec<_> = known.iter().filter(|process| !is_supervised || **process != leader).collect();
+        let remaining: Vec<_> =
+            known_processes.iter().filter(|process| !is_supervised || **process != leader).collect();
         for process in &remaining {
             signals.iter().for_each(|number| signal(**process, *number));
         }

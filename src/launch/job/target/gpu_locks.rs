@@ -1,22 +1,22 @@
-//! The marks by which a holder keeps other networks on the machine away from its job's GPUs.
+//! The locks by which a holder keeps other networks on the machine away from its job's GPUs.
 
 use std::io::{self, Read, Write};
 
 use crate::client::{Client, ClientError};
 use crate::model::gpu_id::GpuId;
-use crate::os::gpu_lock::{GpuMark, MarkKind};
+use crate::os::gpu_lock::{GpuLock, GpuLockKind};
 
 /// What a new holder reports to the job's first process, as one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MarkOutcome {
-    Marked,
+pub(super) enum LockOutcome {
+    Locked,
     /// A job of another network has one of the GPUs. The holder has released the reservation.
     Taken,
-    /// The system does not allow marks. The job runs without them.
+    /// The system does not allow locks. The job runs without them.
     Failed,
 }
 
-impl MarkOutcome {
+impl LockOutcome {
     pub fn send(self, mut pipe: impl Write) -> io::Result<()> {
         pipe.write_all(&[self as u8]).and_then(|()| pipe.flush())
     }
@@ -25,20 +25,20 @@ impl MarkOutcome {
     pub fn receive(mut pipe: impl Read) -> Option<Self> {
         let mut byte = [0];
         pipe.read_exact(&mut byte).ok()?;
-        [Self::Marked, Self::Taken, Self::Failed].into_iter().find(|outcome| [*outcome as u8] == byte)
+        [Self::Locked, Self::Taken, Self::Failed].into_iter().find(|outcome| [*outcome as u8] == byte)
     }
 }
 
-/// The ids of the host's GPUs. An older daemon has none, and ignores marks.
+/// The ids of the host's GPUs. An older daemon has none, and ignores locks.
 pub(super) fn fetch_ids(mut daemon: Client) -> Result<Vec<GpuId>, ClientError> {
-    daemon.gpu_ids().or_else(|error| if error.is_from_older_daemon() { Ok(Vec::new()) } else { Err(error) })
+    daemon.gpu_ids().or_else(|error| if error.is_unsupported_request() { Ok(Vec::new()) } else { Err(error) })
 }
 
-/// Takes all marks or none.
-pub(super) fn take_all(ids: &[GpuId]) -> (MarkOutcome, Vec<GpuMark>) {
-    match ids.iter().map(|id| GpuMark::take(*id, MarkKind::Job)).collect::<io::Result<Option<Vec<_>>>>() {
-        Ok(Some(marks)) => (MarkOutcome::Marked, marks),
-        Ok(None) => (MarkOutcome::Taken, Vec::new()),
-        Err(_) => (MarkOutcome::Failed, Vec::new()),
+/// Takes all locks or none.
+pub(super) fn take_all(ids: &[GpuId]) -> (LockOutcome, Vec<GpuLock>) {
+    match ids.iter().map(|id| GpuLock::take(*id, GpuLockKind::Job)).collect::<io::Result<Option<Vec<_>>>>() {
+        Ok(Some(locks)) => (LockOutcome::Locked, locks),
+        Ok(None) => (LockOutcome::Taken, Vec::new()),
+        Err(_) => (LockOutcome::Failed, Vec::new()),
     }
 }

@@ -38,7 +38,7 @@ impl HoldReply {
 }
 
 impl DaemonAddress {
-    pub fn of(client: &Client) -> io::Result<Self> {
+    pub fn from_client(client: &Client) -> io::Result<Self> {
         Ok(match client.daemon() {
             DaemonEndpoint::Unix(path) if shared_socket::owner(path).is_some() => Self::Unix(path.into()),
             DaemonEndpoint::Unix(path) => Self::Unix(std::path::absolute(path)?.into()),
@@ -57,7 +57,7 @@ impl DaemonAddress {
     pub fn hold(&self, request: HoldReservationRequest, job: HeldJob) -> Result<HoldReply, ClientError> {
         match self.connect()?.hold_job(request, job) {
             Ok((answer, max_job_time_seconds)) => Ok(HoldReply { answer: Some(answer), max_job_time_seconds }),
-            Err(error) if error.is_from_older_daemon() => {
+            Err(error) if error.is_unsupported_request() => {
                 let answer = self.hold_gpus_only(request)?;
                 Ok(HoldReply { answer, max_job_time_seconds: None })
             }
@@ -71,7 +71,7 @@ impl DaemonAddress {
             return Ok(None);
         }
         match self.connect()?.hold(request) {
-            Err(error) if error.is_from_older_daemon() => Ok(None),
+            Err(error) if error.is_unsupported_request() => Ok(None),
             result => result.map(Some),
         }
     }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 
 use super::ending::{self, TIME_LIMIT_SIGNAL};
-use super::gpu_locks::{self, MarkOutcome};
+use super::gpu_locks::{self, LockOutcome};
 use super::hold::DaemonAddress;
 use super::processes::JobProcesses;
 use super::wrong_gpu::WrongGpuCheck;
@@ -31,7 +31,7 @@ use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
-use crate::os::gpu_lock::GpuMark;
+use crate::os::gpu_lock::GpuLock;
 use crate::os::process::background::{self, RESERVATION_PIPE_FD_MIN, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
@@ -76,7 +76,7 @@ impl ReservationHolderConfig {
     fn build_hold_subcommand(&self, name: &str) -> io::Result<Command> {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("peermon").args(["hold", name, &serde_json::to_string(self)?]).current_dir("/");
-        background::exclude_from_jobs(&mut command);
+        background::set_background_process_env(&mut command);
         Ok(command)
     }
 }
@@ -89,7 +89,7 @@ pub(super) fn start_reservation_holder(
     gpu_ids: Vec<GpuId>,
     command: &mut Command,
     warn: impl Fn(&str),
-) -> io::Result<MarkOutcome> {
+) -> io::Result<LockOutcome> {
     command.env(RESERVATION_VAR, ticket.request.to_string());
     let read_idle_timeout = || {
         let settings = read_settings_files(&Environment::of_process())
@@ -106,10 +106,10 @@ pub(super) fn start_reservation_holder(
         idle_timeout: idle_timeout.map_or(DEFAULT_IDLE_TIMEOUT, |timeout| timeout.0),
     };
     let (reader, writer) = io::pipe()?;
-    let mut parent =
+    let mut intermediate_process =
         config.build_hold_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let outcome = MarkOutcome::receive(parent.stdout.take().expect("stdout is piped"));
-    parent.wait()?;
+    let outcome = LockOutcome::receive(intermediate_process.stdout.take().expect("stdout is piped"));
+    intermediate_process.wait()?;
     let outcome = outcome.ok_or_else(|| io::Error::other("the reservation holder did not start"))?;
     // The duplicate stays open on purpose, and is not close-on-exec.
     fcntl(&writer, FcntlArg::F_DUPFD(RESERVATION_PIPE_FD_MIN))?;
@@ -132,9 +132,9 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
         signal_hook::flag::register(signal, Arc::clone(&is_cancelled))?;
     }
     let mut job = JobProcesses::new(config.leader, config.ticket.request);
-    let (outcome, marks) = gpu_locks::take_all(&config.gpu_ids);
-    let mut holder = Holder::new(config.clone(), marks);
-    if outcome == MarkOutcome::Taken {
+    let (outcome, gpu_locks) = gpu_locks::take_all(&config.gpu_ids);
+    let mut holder = ReservationHolder::new(config.clone(), gpu_locks);
+    if outcome == LockOutcome::Taken {
         holder.release();
         return outcome.send(io::stdout());
     }
@@ -143,7 +143,7 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
     }
     outcome.send(io::stdout())?;
     while job.wait_and_check_running(RENEWAL_INTERVAL) {
-        if holder.take_reached_time_limit() {
+        if holder.check_time_limit_once() {
             holder.end_job(&job, TIME_LIMIT_SIGNAL);
         } else if is_cancelled.swap(false, Ordering::Relaxed) {
             holder.write_to_job_stderr("the job was cancelled");
@@ -160,26 +160,26 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
     Ok(())
 }
 
-struct Holder {
+struct ReservationHolder {
     config: ReservationHolderConfig,
-    marks: Vec<GpuMark>,
+    gpu_locks: Vec<GpuLock>,
     started: Timestamp,
     renewed_at: Timestamp,
-    command_seen_at: Timestamp,
+    command_last_alive_at: Timestamp,
     has_reached_time_limit: bool,
     wrong_gpu: WrongGpuCheck,
 }
 
-impl Holder {
-    fn new(config: ReservationHolderConfig, marks: Vec<GpuMark>) -> Self {
+impl ReservationHolder {
+    fn new(config: ReservationHolderConfig, gpu_locks: Vec<GpuLock>) -> Self {
         let now = clock::now();
         Self {
             wrong_gpu: WrongGpuCheck::new(now, config.ticket.devices),
             config,
-            marks,
+            gpu_locks,
             started: now,
             renewed_at: now,
-            command_seen_at: now,
+            command_last_alive_at: now,
             has_reached_time_limit: false,
         }
     }
@@ -191,12 +191,13 @@ impl Holder {
     /// Returns how long the GPUs have been idle, if the daemon holds them.
     fn renew(&mut self) -> Option<Duration> {
         self.renewed_at = clock::now();
-        self.marks.iter().for_each(GpuMark::discard_probes);
+        self.gpu_locks.iter().for_each(GpuLock::discard_probes);
         let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
         let age_seconds = u32::try_from(self.renewed_at.since(self.started).as_secs()).unwrap_or(u32::MAX);
         // Either of the two ends the whole job when it is signalled.
         let leader_pid = if control.is_supervised && leader.is_running() { leader.pid } else { process::id() };
-        let address = daemon.clone().or_else(|| DaemonAddress::of(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
+        let address =
+            daemon.clone().or_else(|| DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
         let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
         // Only the first answer counts: a new limit does not apply to running jobs.
         if daemon.replace(address).is_none()
@@ -206,7 +207,7 @@ impl Holder {
         }
         match reply.answer? {
             HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
-            HoldReservationAnswer::Settling
+            HoldReservationAnswer::NotReady
             | HoldReservationAnswer::Unavailable
             | HoldReservationAnswer::WrongDaemon => None,
         }
@@ -224,8 +225,8 @@ impl Holder {
         }
         let now = clock::now();
         if self.config.leader.is_running() && self.config.control.kind == JobKind::Command {
-            self.command_seen_at = now;
-        } else if idle.is_some_and(|idle| idle.min(now.since(self.command_seen_at)) >= self.config.idle_timeout) {
+            self.command_last_alive_at = now;
+        } else if idle.is_some_and(|idle| idle.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout) {
             self.warn_reservation_lapsed();
             if !self.config.ticket.has_cpus_or_memory() && self.config.ticket.time_limit_seconds().is_none() {
                 return false;
@@ -239,14 +240,14 @@ impl Holder {
 
     /// A daemon that misses this notices that the processes have ended.
     fn release(&mut self) {
-        // The marks go first, because the daemon may grant the GPUs again at once.
-        self.marks.clear();
+        // The locks go first, because the daemon may grant the GPUs again at once.
+        self.gpu_locks.clear();
         let client = Self::connect(self.config.daemon.as_ref());
         let _ = client.map(|mut daemon| daemon.release(self.config.ticket.request));
     }
 
     /// Returns true once, after telling the user.
-    fn take_reached_time_limit(&mut self) -> bool {
+    fn check_time_limit_once(&mut self) -> bool {
         let age = clock::now().since(self.started).as_secs();
         let limit = self.config.ticket.time_limit_seconds().map(u64::from);
         let Some(limit) = limit.filter(|limit| age >= *limit && !self.has_reached_time_limit) else { return false };

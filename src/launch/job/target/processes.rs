@@ -69,20 +69,20 @@ impl JobProcesses {
         let session = (!is_id_reused).then_some(pid.cast_signed());
         running_processes().filter(move |stat| {
             stat.starttime >= start_time
-                && (Some(stat.session) == session || has_variable(stat.pid, &self.reservation_env_entry))
+                && (Some(stat.session) == session || has_env_entry(stat.pid, &self.reservation_env_entry))
         })
     }
 
-    /// All running processes of the job and of `known`, with their descendants, except peermon's background processes.
-    pub fn find_all(&self, known: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
-        let (pipe, background_marker) = (fs::read_link("/proc/self/fd/0"), format!("{BACKGROUND_VAR}=1"));
-        let listed: BTreeSet<i32> = self.list_job_processes().map(|stat| stat.pid).collect();
+    /// All running processes of the job and of `known_processes`, with their descendants, except peermon's background processes.
+    pub fn find_all(&self, known_processes: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
+        let (pipe, background_env_entry) = (fs::read_link("/proc/self/fd/0"), format!("{BACKGROUND_VAR}=1"));
+        let job_pids: BTreeSet<i32> = self.list_job_processes().map(|stat| stat.pid).collect();
         let (mut members, mut others): (Vec<Stat>, Vec<Stat>) = running_processes()
-            .filter(|stat| stat.starttime >= self.leader.start_time && !has_variable(stat.pid, &background_marker))
+            .filter(|stat| stat.starttime >= self.leader.start_time && !has_env_entry(stat.pid, &background_env_entry))
             .partition(|stat| {
-                listed.contains(&stat.pid)
-                    || ProcessIdentity::from_stat(stat).is_some_and(|process| known.contains(&process))
-                    || pipe.as_ref().is_ok_and(|pipe| has_open(stat.pid, pipe))
+                job_pids.contains(&stat.pid)
+                    || ProcessIdentity::from_stat(stat).is_some_and(|process| known_processes.contains(&process))
+                    || pipe.as_ref().is_ok_and(|pipe| has_file_open(stat.pid, pipe))
             });
         let mut found = BTreeSet::new();
         while let Some(parent) = members.pop() {
@@ -93,12 +93,12 @@ impl JobProcesses {
     }
 }
 
-fn has_open(pid: i32, target: &Path) -> bool {
+fn has_file_open(pid: i32, target: &Path) -> bool {
     let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     files.any(|file| fs::read_link(file.path()).is_ok_and(|link| link == target))
 }
 
-pub(super) fn has_variable(pid: i32, assignment: &str) -> bool {
+pub(super) fn has_env_entry(pid: i32, assignment: &str) -> bool {
     let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     variables.split(|byte| *byte == 0).any(|variable| variable == assignment.as_bytes())
 }

@@ -30,7 +30,7 @@ use crate::os::process::background::JOB_ENV_VAR;
 use crate::os::{clock, entropy};
 
 /// The supervisor ends the job this long after its time limit if the holder has not, because it was killed.
-const TIME_LIMIT_BACKSTOP_SECONDS: u32 = 3;
+const TIME_LIMIT_FALLBACK_SECONDS: u32 = 3;
 
 /// A job whose command has started.
 pub(super) struct StartedJob {
@@ -53,7 +53,7 @@ pub(super) struct Streams {
 /// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
 pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Event>) -> Result<StartedJob, JobEnd> {
     let mut command = build_command(spec)?;
-    hold_job(spec, &mut command, events)?;
+    acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
     if spec.nice != 0 && getsid(None) == Ok(Pid::this()) {
         // On kernels with autogroups, a process's nice value counts only within its session.
@@ -81,9 +81,10 @@ fn setup_failure<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEnd {
 }
 
 fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
-    let variable = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
-    let function = format!("BASH_FUNC_{}%%", spec.command.first().ok_or(JobEnd::NotFound)?.display());
-    let wrapper: &[&str] = if variable(function.as_ref()).is_some() { &["bash", "-c", r#""$0" "$@""#] } else { &[] };
+    let job_env_value = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
+    let bash_function_var = format!("BASH_FUNC_{}%%", spec.command.first().ok_or(JobEnd::NotFound)?.display());
+    let wrapper: &[&str] =
+        if job_env_value(bash_function_var.as_ref()).is_some() { &["bash", "-c", r#""$0" "$@""#] } else { &[] };
     let mut words = wrapper.iter().map(OsStr::new).chain(spec.command.iter().map(OsString::as_os_str));
     let mut command = if spec.terminal.is_some() {
         terminal::new_session_command()
@@ -101,7 +102,7 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
     command.env(JOB_ENV_VAR, entropy::random_u64().to_string());
     if let Some(missing) =
-        variable("TMPDIR".as_ref()).map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
+        job_env_value("TMPDIR".as_ref()).map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
     {
         warn(&format!("TMPDIR {} does not exist; using /tmp", missing.display()));
         command.env("TMPDIR", "/tmp");
@@ -110,7 +111,7 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
 }
 
 /// Takes over the job's reservation, and hides those of other jobs if it has no GPUs.
-fn hold_job(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> Result<(), JobEnd> {
+fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> Result<(), JobEnd> {
     if let Some(daemon) = &spec.hide_reserved_gpus
         && let Err(error) = hide_reserved_gpus(daemon, command)
     {
@@ -133,7 +134,7 @@ fn hold_job(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> 
         None => JobEnd::SetupFailed(error.to_string()),
     })?;
     if let Some(seconds) = time_limit_seconds {
-        alarm::set(seconds.saturating_add(TIME_LIMIT_BACKSTOP_SECONDS));
+        alarm::set(seconds.saturating_add(TIME_LIMIT_FALLBACK_SECONDS));
     }
     Ok(())
 }
@@ -151,7 +152,7 @@ fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
 
 fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
     let (mut client, local_host) = daemon.find_and_connect()?;
-    let (variables, is_any_visible) = gpu_env::env_hiding_reserved_gpus(&local_host, client.reserved_gpus()?)?;
+    let (variables, is_any_visible) = gpu_env::env_to_hide_reserved_gpus(&local_host, client.reserved_gpu_mask()?)?;
     command.envs(variables);
     if !is_any_visible {
         warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");
@@ -209,23 +210,23 @@ fn wait_for_start_permission(
         }
         JobRole::Rank { address, is_first } => {
             rendezvous::set_network_interface_env(command, *address, warn);
-            let reserved = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
-            let reserved = reserved.map_err(setup_failure("find a free port"))?;
+            let reserved_port = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
+            let reserved_port = reserved_port.map_err(setup_failure("find a free port"))?;
             rendezvous::set_master_port_env(
                 command,
-                request_permission(reserved.as_ref().map(|(_listener, port)| *port))?,
+                request_permission(reserved_port.as_ref().map(|(_listener, port)| *port))?,
             );
         }
         JobRole::Worker { daemon, .. } => {
-            let watch = WorkerStopMonitor::new(daemon.clone()).map_err(|error| match error {
+            let stop_monitor = WorkerStopMonitor::new(daemon.clone()).map_err(|error| match error {
                 FindDaemonError::NoResponse if spec.version >= 2 => JobEnd::NotReserved(error.to_string()),
                 _ => JobEnd::SetupFailed(error.to_string()),
             })?;
-            if let Some(reason) = watch.worker_stop_reason() {
+            if let Some(reason) = stop_monitor.worker_stop_reason() {
                 return Err(JobEnd::Declined(reason));
             }
             ask_permission_if_supported()?;
-            spawn_event_thread(sender, move |_| Event::Withdraw(watch.wait_for_stop_reason()));
+            spawn_event_thread(sender, move |_| Event::Withdraw(stop_monitor.wait_for_stop_reason()));
         }
     }
     sleep_unless_interrupted(events, Duration::ZERO)

@@ -44,7 +44,7 @@ const OUTPUT_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const TERMINAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The output that a failed command's helpers may still deliver to a slow reader: several times what their pipes hold.
-const OUTPUT_AFTER_FAILURE_MAX: usize = 1 << 20;
+const FAILURE_OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// The first signal that this process has received.
 static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
@@ -56,7 +56,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     if spec.version >= 2 {
         send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
     }
-    background::make_room_for_reservation_pipe();
+    background::preallocate_fd_table();
     thread::spawn(channel::send_heartbeats);
     let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM, CANCEL_SIGNAL as i32, TIME_LIMIT_SIGNAL as i32])?;
     let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
@@ -66,7 +66,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         Event::Signal(*RECEIVED_SIGNAL.get_or_init(|| signal))
     });
     let report_end = |end| send_to_caller(&SupervisorMessage::Ended(end));
-    let mut detached = match &spec.detachment {
+    let mut detached_job = match &spec.detachment {
         None => None,
         Some(Detachment::Check { log }) => {
             return report_end(paths::check(&spec, log.as_ref().map(Path::new)).err().unwrap_or(JobEnd::Exited(0)));
@@ -82,13 +82,13 @@ pub(crate) fn supervise() -> io::Result<()> {
     let StartedJob { pid, variables, streams } = match setup::start(&spec, &sender, &events) {
         Ok(job) => job,
         Err(end) => {
-            let should_report = detached.is_none_or(|job| job.handle_failed_start(&end, ending_signal()));
+            let should_report = detached_job.is_none_or(|job| job.handle_failed_start(&end, termination_signal()));
             return if should_report { report_end(end) } else { Ok(()) };
         }
     };
-    let Streams { input, output, errors, output_stream_paths: output_names } = streams;
+    let Streams { input, output, errors, output_stream_paths: output_paths } = streams;
     let mut supervisor = Supervisor {
-        descendants: Descendants::new(pid, output_names)?,
+        descendants: Descendants::new(pid, output_paths)?,
         retire: match &spec.role {
             JobRole::Worker { retire, .. } => retire.as_ref().map(|line| build_retire_command(line, variables, pid)),
             JobRole::Single | JobRole::Rank { .. } => None,
@@ -106,9 +106,9 @@ pub(crate) fn supervise() -> io::Result<()> {
         last_report_thread: None,
     };
     let _ = send_to_caller(&SupervisorMessage::Started);
-    if let Some(job) = &mut detached {
+    if let Some(job) = &mut detached_job {
         drop(input);
-        job.take_over();
+        job.detach_from_caller();
     } else {
         thread::spawn(move || channel::write_input(input, &chunks));
     }
@@ -120,10 +120,10 @@ pub(crate) fn supervise() -> io::Result<()> {
     });
     supervisor.run();
     supervisor.descendants.stop_cleanup_watchdog();
-    match detached.zip(supervisor.end.as_ref()) {
+    match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
             let _ = supervisor.last_report_thread.take().map(JoinHandle::join);
-            job.record_end(end, ending_signal());
+            job.record_end(end, termination_signal());
         }
         None => supervisor.report_job_end(),
     }
@@ -131,7 +131,7 @@ pub(crate) fn supervise() -> io::Result<()> {
 }
 
 /// The signal with which the user or the system has ended the job.
-fn ending_signal() -> Option<Signal> {
+fn termination_signal() -> Option<Signal> {
     RECEIVED_SIGNAL.get().copied().filter(|signal| *signal != TIME_LIMIT_SIGNAL)
 }
 
@@ -260,18 +260,18 @@ impl Supervisor {
         let report_thread = self.last_report_thread.take();
         spawn_event_thread(&self.sender, move |_| {
             let _ = report_thread.map(JoinHandle::join);
-            Event::Reported
+            Event::ReportSent
         });
         while !matches!(
             self.events.recv_timeout(self.spec.lost_after),
-            Ok(Event::Reported | Event::Disconnected) | Err(_)
+            Ok(Event::ReportSent | Event::Disconnected) | Err(_)
         ) {}
     }
 
     /// Handles at most one event.
     fn handle_next_event(&mut self, timeout: Duration) {
         match self.events.recv_timeout(timeout) {
-            Ok(Event::Contact) => self.last_caller_frame_time = self.last_caller_frame_time.map(|_| clock::now()),
+            Ok(Event::CallerAlive) => self.last_caller_frame_time = self.last_caller_frame_time.map(|_| clock::now()),
             Ok(Event::Disconnected) => self.last_caller_frame_time = None,
             Ok(Event::Stop(signal)) => self.stop_processes(ProcessScope::All, signal),
             Ok(Event::Signal(TIME_LIMIT_SIGNAL)) => self.end_at_time_limit(),
@@ -287,7 +287,7 @@ impl Supervisor {
             Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.withdraw_job(reason),
             Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
-            Ok(Event::Start(_) | Event::Withdraw(_) | Event::Reported) | Err(_) => {}
+            Ok(Event::Start(_) | Event::Withdraw(_) | Event::ReportSent) | Err(_) => {}
         }
         if self.spec.detachment.is_some() {
             // The log has taken the caller's place, and never goes away.
@@ -320,7 +320,7 @@ impl Supervisor {
         match self.spec.role {
             _ if self.phase != JobPhase::Running => {}
             JobRole::Single if has_failed => {
-                let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_FAILURE_MAX);
+                let output_limit = channel::relayed_bytes().saturating_add(FAILURE_OUTPUT_BYTES_MAX);
                 self.phase = JobPhase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
             JobRole::Single if self.terminal.is_some() => self.phase = JobPhase::Done,
@@ -376,10 +376,10 @@ impl Supervisor {
     fn spawn_output_relay(
         &mut self,
         output: Option<impl Read + Send + 'static>,
-        to_report: fn(ByteBuf) -> SupervisorMessage,
+        to_message: fn(ByteBuf) -> SupervisorMessage,
     ) {
         if let Some(output) = output {
-            spawn_event_thread(&self.sender, move |_| channel::forward_output_to_caller(output, to_report));
+            spawn_event_thread(&self.sender, move |_| channel::forward_output_to_caller(output, to_message));
             self.open_output_count += 1;
         }
     }

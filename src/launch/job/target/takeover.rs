@@ -9,7 +9,7 @@ use std::{env, io, thread};
 
 use crossbeam::channel;
 
-use super::gpu_locks::{self, MarkOutcome};
+use super::gpu_locks::{self, LockOutcome};
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, JobControl, JobKind};
 use super::shell_warnings;
@@ -30,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const OPTIONAL_HOLD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time from `TERM` to `KILL` for a login, which has no `--grace`.
-const LOGIN_GRACE: Duration = Duration::from_secs(5);
+const LOGIN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Why the job must not start.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ impl TakeoverError {
 }
 
 /// A daemon that has answered the first hold request.
-struct FirstHold {
+struct InitialHoldResult {
     daemon: DaemonAddress,
     reply: HoldReply,
     /// The job's GPUs, with their slot mask.
@@ -79,7 +79,7 @@ pub(super) fn take_over_reservation(
         return Ok(hold_without_resources(ticket, control, command, warn));
     }
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
-    let FirstHold { daemon, reply, gpus, gpu_ids } = loop {
+    let InitialHoldResult { daemon, reply, gpus, gpu_ids } = loop {
         match try_hold_reservation(&ticket) {
             Err(error) if error.is_temporary() && clock::now() < deadline && pause(RETRY_DELAY) => {}
             result => break result?,
@@ -97,9 +97,9 @@ pub(super) fn take_over_reservation(
     }
     let time_limit_seconds = ticket.time_limit_seconds();
     match holder::start_reservation_holder(ticket, control, Some(daemon), gpu_ids, command, &warn)? {
-        MarkOutcome::Marked => {}
-        MarkOutcome::Taken => return Err(TakeoverError::TakenByOtherNetwork),
-        MarkOutcome::Failed => warn("cannot mark the GPUs; other networks on this host may reserve them too"),
+        LockOutcome::Locked => {}
+        LockOutcome::Taken => return Err(TakeoverError::TakenByOtherNetwork),
+        LockOutcome::Failed => warn("cannot lock the GPUs; other networks on this host may reserve them too"),
     }
     if let Some((_, devices)) = gpus {
         select_gpus(&devices, control.kind, command, warn)?;
@@ -114,8 +114,8 @@ fn hold_without_resources(
     command: &mut Command,
     warn: impl Fn(&str),
 ) -> Option<u32> {
-    let copy = ticket.clone();
-    let daemon = try_briefly(move || try_hold_reservation(&copy).ok()).map(|hold| {
+    let ticket_copy = ticket.clone();
+    let daemon = run_with_timeout(move || try_hold_reservation(&ticket_copy).ok()).map(|hold| {
         hold.reply.apply_max_job_time(&mut ticket).inspect(|notice| warn(notice));
         hold.daemon
     });
@@ -128,11 +128,11 @@ fn hold_without_resources(
 
 /// The daemon that a command on this host would use, for an older caller that does not name one.
 pub(super) fn default_daemon() -> Option<DaemonLocator> {
-    let host = try_briefly(|| Some(Client::find().ok()?.hosts().ok()?.own))?;
+    let host = run_with_timeout(|| Some(Client::find().ok()?.hosts().ok()?.own))?;
     Some(DaemonLocator::new(host, &DaemonSelector::default()))
 }
 
-fn try_briefly<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
+fn run_with_timeout<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
     let (sender, result) = channel::bounded(1);
     thread::spawn(move || sender.send(task()).is_ok());
     result.recv_timeout(OPTIONAL_HOLD_TIMEOUT).ok()?
@@ -169,7 +169,7 @@ pub(crate) fn exec_shell(
         true
     };
     let control =
-        JobControl { kind, is_supervised: false, has_terminal: io::stderr().is_terminal(), grace: LOGIN_GRACE };
+        JobControl { kind, is_supervised: false, has_terminal: io::stderr().is_terminal(), grace: LOGIN_GRACE_PERIOD };
     match take_over_reservation(ticket.clone(), control, shell.args(arguments), &warn, pause) {
         Ok(_) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
@@ -181,14 +181,14 @@ pub(crate) fn exec_shell(
     }
 }
 
-fn try_hold_reservation(ticket: &ReservationTicket) -> Result<FirstHold, TakeoverError> {
+fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult, TakeoverError> {
     let (client, local_host) = ticket.daemon.find_and_connect()?;
-    let daemon = DaemonAddress::of(&client)?;
+    let daemon = DaemonAddress::from_client(&client)?;
     let mut gpu_ids = if ticket.has_gpus() { gpu_locks::fetch_ids(client)? } else { Vec::new() };
     let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
     let gpu_mask = match reply.answer {
         Some(HoldReservationAnswer::Held { devices, .. }) => devices,
-        Some(HoldReservationAnswer::Settling) => return Err(TakeoverError::NoSample),
+        Some(HoldReservationAnswer::NotReady) => return Err(TakeoverError::NoSample),
         Some(HoldReservationAnswer::Unavailable) => return Err(TakeoverError::Expired),
         Some(HoldReservationAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
         None => ticket.devices,
@@ -196,5 +196,5 @@ fn try_hold_reservation(ticket: &ReservationTicket) -> Result<FirstHold, Takeove
     let select = || SelectedGpus::new(&local_host, gpu_mask, ticket.by_uuid).ok_or(TakeoverError::NoSample);
     let gpus = ticket.has_gpus().then(select).transpose()?.map(|devices| (gpu_mask, devices));
     gpu_ids.retain(|id| id.mask() & gpu_mask != 0);
-    Ok(FirstHold { daemon, reply, gpus, gpu_ids })
+    Ok(InitialHoldResult { daemon, reply, gpus, gpu_ids })
 }

@@ -21,15 +21,15 @@ const GPU_SELECTION_VARIABLES: [&str; 3] = ["ROCR_VISIBLE_DEVICES", "ZE_AFFINITY
 #[derive(Debug)]
 pub(super) struct WrongGpuCheck {
     /// The slot mask of the reservation.
-    reserved: u32,
+    reserved_gpus: u32,
     /// `None` after the warning.
     next_check_time: Option<Timestamp>,
     check_interval: Duration,
 }
 
 impl WrongGpuCheck {
-    pub fn new(now: Timestamp, reserved: u32) -> Self {
-        Self { reserved, next_check_time: Some(now), check_interval: CHECK_INTERVAL_MIN }
+    pub fn new(now: Timestamp, reserved_gpus: u32) -> Self {
+        Self { reserved_gpus, next_check_time: Some(now), check_interval: CHECK_INTERVAL_MIN }
     }
 
     /// Returns the warning, if there is one. `gpu_processes` asks the daemon, which may be down or too old to answer.
@@ -43,7 +43,7 @@ impl WrongGpuCheck {
             return None;
         }
         let mut processes_on_other_gpus = gpu_processes().unwrap_or_default();
-        processes_on_other_gpus.retain(|process| process.gpu & self.reserved == 0);
+        processes_on_other_gpus.retain(|process| process.gpu & self.reserved_gpus == 0);
         let warning = job.list_job_processes().find_map(|member| {
             let misuse_description = if processes_on_other_gpus.iter().any(|process| u32::try_from(member.pid) == Ok(process.pid)) {
                 "computes on".to_owned()
@@ -67,10 +67,14 @@ impl WrongGpuCheck {
 /// The assignment in a NUL-separated `environment` that selects a GPU number which `PEERMON_GPUS` does not list.
 fn find_unreserved_gpu_setting(environment: &str) -> Option<String> {
     let value = |name: &str| environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
-    let numbers = |list: &str| list.split(',').filter_map(|item| item.trim().parse().ok()).collect::<Vec<u32>>();
-    let reserved = numbers(value("PEERMON_GPUS")?);
+    let parse_gpu_indices =
+        |list: &str| list.split(',').filter_map(|item| item.trim().parse().ok()).collect::<Vec<u32>>();
+    let reserved_gpus = parse_gpu_indices(value("PEERMON_GPUS")?);
     let (name, selected) = GPU_SELECTION_VARIABLES.into_iter().find_map(|name| Some((name, value(name)?)))?;
-    numbers(selected).iter().any(|gpu| !reserved.contains(gpu)).then(|| format!("{name}={}", selected.escape_debug()))
+    parse_gpu_indices(selected)
+        .iter()
+        .any(|gpu| !reserved_gpus.contains(gpu))
+        .then(|| format!("{name}={}", selected.escape_debug()))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::model::{NodeId, Timestamp};
 
 /// This many failed waves in a row end the command.
-pub(super) const MAX_ATTEMPTS: u32 = 5;
+pub(super) const FAILED_ROUNDS_MAX: u32 = 5;
 
 /// A worker that has run for this long clears the record of failures.
 pub(super) const STABLE_WORKER_RUNTIME_MIN: Duration = Duration::from_secs(60);
@@ -69,7 +69,7 @@ impl Backoff {
             self.failed_rounds += 1;
             self.next_round_time = Some(now.after(delay(self.failed_rounds)));
         }
-        self.failed_rounds >= MAX_ATTEMPTS
+        self.failed_rounds >= FAILED_ROUNDS_MAX
     }
 
     pub fn record_command_success(&mut self) {

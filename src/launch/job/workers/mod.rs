@@ -31,9 +31,9 @@ pub(crate) struct PoolConfig {
     pub worker_count: usize,
     pub plan: JobPlan,
     pub retire_command: Option<OsString>,
-    pub prints_json: bool,
+    pub should_print_json: bool,
     /// Whether to read commands from standard input.
-    pub reads_stdin_commands: bool,
+    pub should_read_stdin_commands: bool,
 }
 
 /// Workers are identified by their serial number.
@@ -63,7 +63,7 @@ pub(crate) fn run(
         Signal::SIGINT => signal_sender.send(Event::Shutdown(128 + signal as i32)).is_ok(),
         _ => signal_sender.send(Event::Shutdown(0)).is_ok(),
     });
-    if config.reads_stdin_commands {
+    if config.should_read_stdin_commands {
         let sender = sender.clone();
         thread::spawn(move || read_commands(&sender, console));
     }

@@ -7,7 +7,7 @@ use std::{io, thread};
 use crossbeam::channel::Sender;
 use nix::sys::signal::Signal;
 
-use super::backoff::{Backoff, MAX_ATTEMPTS, STABLE_WORKER_RUNTIME_MIN};
+use super::backoff::{Backoff, FAILED_ROUNDS_MAX, STABLE_WORKER_RUNTIME_MIN};
 use super::events::{LossReason, WorkerChange};
 use super::search::{SearchResult, WorkerDemand};
 use super::{Event, PoolConfig};
@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::launch::job::caller::labelled::LabelledOutput;
 use crate::launch::job::caller::liveness::{HostMonitor, Liveness};
 use crate::launch::job::caller::remote::{JobHandle, JobNotice, JobOutcome};
-use crate::launch::job::caller::retry::{MAX_FAILED_LOGINS, StartFailure, StartFailureTracker};
+use crate::launch::job::caller::retry::{FAILED_LOGINS_MAX, StartFailure, StartFailureTracker};
 use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobEnd, JobRole, WorkerStopReason};
@@ -58,7 +58,7 @@ pub(super) struct Pool<'a> {
     worker_number: u64,
     backoff: Backoff,
     /// The hosts on which the command has started at some time.
-    hosts_started_on: BTreeSet<NodeId>,
+    used_hosts: BTreeSet<NodeId>,
     /// The hosts that have refused the login, with the errors.
     login_refusals: BTreeMap<NodeId, Failure>,
     start_failures: StartFailureTracker,
@@ -79,7 +79,7 @@ impl<'a> Pool<'a> {
             workers,
             worker_number: 0,
             backoff,
-            hosts_started_on: BTreeSet::new(),
+            used_hosts: BTreeSet::new(),
             login_refusals: BTreeMap::new(),
             start_failures: StartFailureTracker::default(),
             result: None,
@@ -89,14 +89,14 @@ impl<'a> Pool<'a> {
     pub fn worker_demand(&self) -> WorkerDemand {
         let occupied = self.workers.values().map(|worker| worker.host.id).collect();
         // After too many refusals, only the logins that are under way may finish.
-        let has_given_up = self.hosts_started_on.is_empty() && self.login_refusals.len() >= MAX_FAILED_LOGINS;
+        let has_given_up = self.used_hosts.is_empty() && self.login_refusals.len() >= FAILED_LOGINS_MAX;
         WorkerDemand {
             wanted_workers: if has_given_up { 0 } else { self.config.worker_count },
             active_workers: self.active_workers().len(),
             occupied_hosts: occupied,
             backoff: self.backoff.clone(),
             login_refusals: self.login_refusals.clone(),
-            has_any_worker_started: !self.hosts_started_on.is_empty(),
+            has_any_worker_started: !self.used_hosts.is_empty(),
         }
     }
 
@@ -121,13 +121,15 @@ impl<'a> Pool<'a> {
             }
             Event::SearchDone(SearchResult::Failed(failure)) => self.shut_down(failure.into()),
             Event::Notice(worker_number, notice) => self.handle_notice(worker_number, &notice),
-            Event::Finished(worker_number, outcome, errors) => self.handle_worker_end(worker_number, outcome, &errors),
+            Event::Finished(worker_number, outcome, stderr_lines) => {
+                self.handle_worker_end(worker_number, outcome, &stderr_lines)
+            }
             Event::Scale(count) if self.result.is_none() => self.set_worker_count(count),
             Event::Shutdown(code) => self.shut_down(code.into()),
             Event::SearchDone(SearchResult::NotNeeded) | Event::Scale(_) => {}
         }
-        let has_never_started = self.hosts_started_on.is_empty() && self.workers.is_empty();
-        if has_never_started && self.login_refusals.len() >= MAX_FAILED_LOGINS {
+        let has_never_started = self.used_hosts.is_empty() && self.workers.is_empty();
+        if has_never_started && self.login_refusals.len() >= FAILED_LOGINS_MAX {
             self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: self.login_refusals.values().next().cloned() });
         }
         self.result.take_if(|_| self.workers.is_empty())
@@ -156,7 +158,7 @@ impl<'a> Pool<'a> {
             ("PEERMON_WORKER_HOST".into(), host.name.as_str().into()),
             ("PEERMON_WORKER_ADDRESS".into(), host.address.to_string().into()),
         ]);
-        let output = LabelledOutput::new(&host.name, self.config.prints_json);
+        let output = LabelledOutput::new(&host.name, self.config.should_print_json);
         let job = placed_job.start(output.streams(false))?;
         let worker = Worker {
             id,
@@ -181,12 +183,12 @@ impl<'a> Pool<'a> {
         match notice {
             JobNotice::Started if worker.withdrawal_reason.is_none() => {
                 worker.joined_at = Some(clock::now());
-                self.hosts_started_on.insert(worker.host.id);
+                self.used_hosts.insert(worker.host.id);
                 let worker = worker.clone();
                 self.print_worker_change(&worker, WorkerChange::Joined);
             }
             JobNotice::Leaving(reason) => self.mark_leaving(worker_number, *reason),
-            JobNotice::Overdue => {
+            JobNotice::HeartbeatOverdue => {
                 if self.monitor.host_liveness(worker.host.id, worker.joined_at.unwrap_or_else(clock::now))
                     != Liveness::Up
                 {
@@ -197,7 +199,7 @@ impl<'a> Pool<'a> {
         }
     }
 
-    fn handle_worker_end(&mut self, worker_number: u64, outcome: JobOutcome, errors: &[String]) {
+    fn handle_worker_end(&mut self, worker_number: u64, outcome: JobOutcome, stderr_lines: &[String]) {
         if self.workers.values().any(Worker::is_stable) {
             self.backoff.record_command_success();
         }
@@ -230,7 +232,7 @@ impl<'a> Pool<'a> {
                     JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)) => false,
                     // If it started here before, the files have been removed.
                     JobOutcome::Ended(JobEnd::NoDirectory(_) | JobEnd::NotFound | JobEnd::NotExecutable(_)) => {
-                        !self.hosts_started_on.contains(&host)
+                        !self.used_hosts.contains(&host)
                     }
                     _ => true,
                 };
@@ -246,8 +248,8 @@ impl<'a> Pool<'a> {
                     Some(StartFailure::Refused) => {
                         self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
                     }
-                    _ if !is_host_fault || self.hosts_started_on.is_empty() => {
-                        self.record_command_failure_or_stop(worker.retry_round, status, errors)
+                    _ if !is_host_fault || self.used_hosts.is_empty() => {
+                        self.record_command_failure_or_stop(worker.retry_round, status, stderr_lines)
                     }
                     _ => {}
                 }
@@ -269,7 +271,7 @@ impl<'a> Pool<'a> {
         &mut self,
         retry_round: u64,
         JobStatus { code, failure }: JobStatus,
-        errors: &[String],
+        stderr_lines: &[String],
     ) {
         let oldest_round = self.workers.values().map(|worker| worker.retry_round).min();
         if !self.backoff.record_command_failure(clock::now(), retry_round, oldest_round) {
@@ -284,8 +286,8 @@ impl<'a> Pool<'a> {
                 if code == 0 { hint } else { "" },
             )
         });
-        let errors: String = errors.iter().map(|line| format!("\n    {line}")).collect();
-        failure.message = format!("giving up after {MAX_ATTEMPTS} attempts: {}{errors}", failure.message);
+        let stderr_lines: String = stderr_lines.iter().map(|line| format!("\n    {line}")).collect();
+        failure.message = format!("giving up after {FAILED_ROUNDS_MAX} attempts: {}{stderr_lines}", failure.message);
         self.shut_down(JobStatus { code: code.max(1), failure: Some(failure) });
     }
 
@@ -331,7 +333,7 @@ impl<'a> Pool<'a> {
         if worker.joined_at.is_none() {
             return;
         }
-        if !self.config.prints_json {
+        if !self.config.should_print_json {
             change.print_text(&worker.host, self.console);
         } else if let Err(failure) = change.print_json(&worker.id, &worker.host, self.console) {
             self.shut_down(failure.into());

@@ -109,9 +109,9 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
         Ok(()) | Err(_) => Ok(()),
     };
     let drop_ins = directory.drop_in_paths();
-    let remaining =
+    let remaining_count =
         drop_ins.iter().filter(|path| name.is_some_and(|name| **path != directory.drop_in_path(name))).count();
-    if let Some(name) = name.filter(|_| remaining == drop_ins.len()) {
+    if let Some(name) = name.filter(|_| remaining_count == drop_ins.len()) {
         let message = format!("no alias named '{name}' is installed");
         if !drop_ins.is_empty() {
             let mut names: Vec<_> = drop_ins.iter().filter_map(|path| path.file_stem()?.to_str()).collect();
@@ -120,14 +120,14 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
         }
         console.info(message);
     }
-    if remaining == 0 {
+    if remaining_count == 0 {
         // Remove the Include before the files that it names.
         remove_include(&directory)?;
     }
     for path in drop_ins.iter().filter(|path| name.is_none_or(|name| **path == directory.drop_in_path(name))) {
         remove_if_exists(path)?;
     }
-    if remaining == 0 {
+    if remaining_count == 0 {
         for pick in directory.all_host_choice_files() {
             remove_if_exists(&pick)?;
         }

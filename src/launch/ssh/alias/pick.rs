@@ -18,7 +18,7 @@ use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::{ProbeResults, is_probing_enabled, report_retry};
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::handover::SshSocketPasser;
-use crate::launch::ssh::route::address_of;
+use crate::launch::ssh::route::address_in_family;
 use crate::launch::ssh::sticky::{HostChooser, lease};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
@@ -74,7 +74,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     } else {
         HostChooser::stateless(&query, console)
     };
-    chooser.adds_pending_load = !args.no_pending;
+    chooser.should_add_pending_load = !args.no_pending;
     let will_connect = !opens_no_connection(&parent.arguments);
     let destination = chooser.choose(args.num, |candidates| {
         if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
@@ -132,7 +132,7 @@ fn probe_candidates(
     let target = |index: usize| {
         let host = candidates[index];
         let effective = effective_config(ssh, parent, Some(host));
-        let address = address_of(host, effective.family);
+        let address = address_in_family(host, effective.family);
         let target = match address {
             _ if effective.no_probe_reason.is_some() || socket_passer.is_err() => ProbeTarget::SkipProbe,
             None => ProbeTarget::Unreachable,
@@ -253,8 +253,8 @@ fn remove_orphaned_choice_files(directory: &SshDirectory, pid_namespace: &str) {
             continue;
         }
         let mut parts = name.split(':').skip(1);
-        if let (Some(pick_realm), Some(owner)) = (parts.next(), parts.next())
-            && pick_realm == pid_namespace
+        if let (Some(file_pid_namespace), Some(owner)) = (parts.next(), parts.next())
+            && file_pid_namespace == pid_namespace
             && !owner.parse().is_ok_and(ProcessIdentity::is_running)
         {
             let _ = fs::remove_file(pick);

@@ -9,7 +9,7 @@ use crate::cli::host_query::HostQuery;
 use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::ProbeResults;
 use crate::launch::ssh::effective::EffectiveConfig;
-use crate::launch::ssh::route::{LOOKUP_TIMEOUT, address_of};
+use crate::launch::ssh::route::{LOOKUP_TIMEOUT, address_in_family};
 use crate::launch::ssh::sticky::HostChooser;
 use crate::model::HostView;
 use crate::os::net::probe::{ProbeResult, ProbeTarget};
@@ -21,8 +21,8 @@ pub(crate) fn run(options: &GatewayOptions, force_reselect: bool, console: &Cons
     options.print_gpu_notice(console);
     let mut chooser = HostChooser::sticky(&query, &options.choose, console);
     chooser.force_reselect = force_reselect;
-    let connected = chooser.choose(None, |hosts| connect_to_first_reachable(options, &query, hosts, console));
-    let (host, connection) = connected.map_err(|failure| options.add_port_hint(failure))?;
+    let connect_result = chooser.choose(None, |hosts| connect_to_first_reachable(options, &query, hosts, console));
+    let (host, connection) = connect_result.map_err(|failure| options.add_port_hint(failure))?;
     let result = match chooser.record_chosen_host(&host) {
         Some(lease) => lease.hold_while(|| relay::run(&connection)),
         None => relay::run(&connection),
@@ -67,7 +67,7 @@ fn resolve_addresses(host: &HostView, effective: &EffectiveConfig) -> Vec<IpAddr
         configured_name.map(|name| PendingNameLookups::start([name]).addresses(LOOKUP_TIMEOUT)).unwrap_or_default();
     addresses.retain(|address| effective.family.contains(address));
     if addresses.is_empty() {
-        addresses.extend(address_of(host, effective.family));
+        addresses.extend(address_in_family(host, effective.family));
     }
     addresses
 }

@@ -25,38 +25,39 @@ pub(crate) fn print_known_hosts_lines(
     let mut table = query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?.table;
     down_hosts::append_expired_hosts(&query, &mut table);
     let hosts = selectable_hosts(options, &query, &table)?;
-    let revoked = collect_revoked_keys(&hosts, console)?;
+    let all_revoked_keys = collect_revoked_keys(&hosts, console)?;
     let mut hosts_by_key: BTreeMap<KnownHostsEntry, Vec<&str>> = BTreeMap::new();
-    let (mut missing, mut certificate_only) = (Vec::new(), Vec::new());
+    let (mut hosts_without_keys, mut certificate_only_hosts) = (Vec::new(), Vec::new());
     for (name, effective) in &hosts {
         let mut entries = known_host_entries(name, effective)?;
-        entries.retain(|entry| !revoked.contains(&entry.key));
+        entries.retain(|entry| !all_revoked_keys.contains(&entry.key));
         if entries.is_empty() {
-            missing.push(*name);
+            hosts_without_keys.push(*name);
         } else if entries.iter().all(|entry| entry.role == KeyRole::Authority) {
-            certificate_only.push(*name);
+            certificate_only_hosts.push(*name);
         }
         entries.into_iter().for_each(|entry| hosts_by_key.entry(entry).or_default().push(name));
     }
     let exit = if hosts_by_key.is_empty() { Exit::Failed } else { Exit::Partial };
-    hosts_by_key.extend(revoked.into_iter().map(|key| (KnownHostsEntry { role: KeyRole::Revoked, key }, Vec::new())));
+    hosts_by_key
+        .extend(all_revoked_keys.into_iter().map(|key| (KnownHostsEntry { role: KeyRole::Revoked, key }, Vec::new())));
     let line = |(KnownHostsEntry { role, key }, names): (KnownHostsEntry, Vec<&str>)| match role {
         KeyRole::Host => format!("{alias} {key} {}\n", fold_host_names(names)),
         KeyRole::Authority => format!("@cert-authority {alias} {key}\n"),
         KeyRole::Revoked => format!("@revoked * {key}\n"),
     };
     console.print(&hosts_by_key.into_iter().map(line).collect::<String>())?;
-    if !certificate_only.is_empty() {
+    if !certificate_only_hosts.is_empty() {
         console.info(format_args!(
             "the host certificates of {} must list '{alias}' as a principal",
-            fold_host_names(certificate_only)
+            fold_host_names(certificate_only_hosts)
         ));
     }
-    if missing.is_empty() {
+    if hosts_without_keys.is_empty() {
         return Ok(Exit::Success);
     }
     let hint = "verify each key by running 'ssh HOST' on the gateway, or add --exclude here and to 'ssh-config print'";
-    Err(Failure::new(exit, format_args!("no trusted host key for {}", fold_host_names(missing)), hint))
+    Err(Failure::new(exit, format_args!("no trusted host key for {}", fold_host_names(hosts_without_keys)), hint))
 }
 
 /// The hosts that `connect` could choose now or later, with their ssh configuration.
@@ -100,11 +101,11 @@ fn collect_revoked_keys(
         console.warn(format_args!("{list} is not applied; copy it to the laptop and set RevokedHostKeys there"));
     }
     let files: BTreeSet<_> = hosts.values().flat_map(|host| &host.known_hosts_files).collect();
-    let mut revoked = BTreeSet::new();
+    let mut all_revoked_keys = BTreeSet::new();
     for file in files.into_iter().filter(|file| file.exists()) {
-        revoked.extend(known_hosts::revoked_keys(file)?);
+        all_revoked_keys.extend(known_hosts::revoked_keys(file)?);
     }
-    Ok(revoked)
+    Ok(all_revoked_keys)
 }
 
 /// Looks a host up as ssh does: with its port, then without. The last resort is the advertised name, which peermon's

@@ -87,15 +87,15 @@ impl ControlClient {
     }
 
     fn send<'a>(&self, numbers: &[u32], strings: impl IntoIterator<Item = &'a [u8]>) -> io::Result<()> {
-        let with_length = |bytes: &[u8]| {
+        let length_prefixed = |bytes: &[u8]| {
             let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
             io::Result::Ok([&length.to_be_bytes(), bytes].concat())
         };
         let mut body: Vec<u8> = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
         for string in strings {
-            body.extend(with_length(string)?);
+            body.extend(length_prefixed(string)?);
         }
-        (&self.0).write_all(&with_length(&body)?)
+        (&self.0).write_all(&length_prefixed(&body)?)
     }
 
     /// Returns a message as numbers, of which the first is its type.

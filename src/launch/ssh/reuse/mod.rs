@@ -35,7 +35,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const SYSTEM_CONFIG: &str = "/etc/ssh/ssh_config";
 
 /// The `ControlPath` that shows that the user has set none.
-const UNSET_PATH: &str = "/peermon-unset";
+const SENTINEL_CONTROL_PATH: &str = "/peermon-unset";
 
 /// A job's place in the pool.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl PooledConnection {
 #[derive(Debug)]
 pub(crate) struct ConnectionReuse {
     /// False after an idle connection has failed, because the others are probably dead too.
-    pub takes_idle_connections: bool,
+    pub should_reuse_idle_connections: bool,
     /// `[ssh] names` decides whether the agent is forwarded to some hosts.
     has_trusted_names: bool,
     has_warned: Cell<bool>,
@@ -70,8 +70,11 @@ impl ConnectionReuse {
     /// Returns `None` if the settings turn reuse off.
     pub fn new(settings: &LoadedSettings) -> Option<Self> {
         let ssh = &settings.files.ssh;
-        let reuse =
-            Self { takes_idle_connections: true, has_trusted_names: ssh.names.is_some(), has_warned: Cell::new(false) };
+        let reuse = Self {
+            should_reuse_idle_connections: true,
+            has_trusted_names: ssh.names.is_some(),
+            has_warned: Cell::new(false),
+        };
         ssh.reuse.unwrap_or(true).then_some(reuse)
     }
 
@@ -90,14 +93,15 @@ impl ConnectionReuse {
         let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names), config);
         let take = || {
             let pool = Pool::open()?;
-            let take_idle = || if self.takes_idle_connections { pool.take_idle(&key) } else { Ok(None) };
-            if let Some((slot, master)) = take_idle()? {
+            let take_idle_connection =
+                || if self.should_reuse_idle_connections { pool.take_idle_connection(&key) } else { Ok(None) };
+            if let Some((slot, master)) = take_idle_connection()? {
                 return Ok(Ok(PooledConnection { slot, master: Some(master) }));
             }
-            if is_sharing_turned_off(&ssh, &files, pool.create_unnamed_file()?)? {
+            if is_multiplexing_disabled(&ssh, &files, pool.create_unnamed_file()?)? {
                 return Ok(Err("the ssh configuration turns connection sharing off"));
             }
-            pool.take_empty(&key, take_idle).map(|(slot, master)| Ok(PooledConnection { slot, master }))
+            pool.take_empty_slot(&key, take_idle_connection).map(|(slot, master)| Ok(PooledConnection { slot, master }))
         };
         take().unwrap_or_else(|error: io::Error| {
             if !self.has_warned.replace(true) {
@@ -137,8 +141,8 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     let other_agents = config.values("identityagent").chain(config.values("forwardagent"));
     let agent_variables = other_agents.filter_map(|value| value.strip_prefix('$')).chain([AGENT_VAR]);
     // A link to the agent can have one name in successive logins.
-    let identify = |path: OsString| (fs::metadata(&path).ok().map(|socket| socket.ino()), path);
-    let agents: Vec<_> = agent_variables.map(|name| env::var_os(name).map(identify)).collect();
+    let with_inode = |path: OsString| (fs::metadata(&path).ok().map(|socket| socket.ino()), path);
+    let agents: Vec<_> = agent_variables.map(|name| env::var_os(name).map(with_inode)).collect();
     // A master ends with its control group: under KillUserProcesses, that is the login that started it.
     let control_group = fs::read("/proc/self/cgroup").ok();
     let namespaces = ["net", "pid"].map(|kind| fs::read_link(format!("/proc/self/ns/{kind}")).ok());
@@ -165,13 +169,13 @@ fn read_config_files(login: &LoginSettings) -> Vec<Vec<u8>> {
 
 /// `ssh -G` prints the same for `ControlMaster no` and `ControlPath none` as for no setting. So this appends other values to
 /// the configuration `files`: ssh uses the first value that it finds.
-fn is_sharing_turned_off(ssh: &SshCommand, files: &[Vec<u8>], mut scratch: File) -> io::Result<bool> {
+fn is_multiplexing_disabled(ssh: &SshCommand, files: &[Vec<u8>], mut scratch: File) -> io::Result<bool> {
     for file in files {
         scratch.write_all(file)?;
         scratch.write_all(b"\nHost *\n")?;
     }
-    writeln!(scratch, "ControlMaster auto\nControlPath {UNSET_PATH}")?;
+    writeln!(scratch, "ControlMaster auto\nControlPath {SENTINEL_CONTROL_PATH}")?;
     let mut command = ssh.clone().with_flag("-G").with_flag("-F").with_flag("/dev/stdin").into_std_command();
     let config = EffectiveConfig::from_command_with_input(&mut command, scratch.into());
-    Ok(!(config.values("controlmaster").eq(["auto"]) && config.values("controlpath").eq([UNSET_PATH])))
+    Ok(!(config.values("controlmaster").eq(["auto"]) && config.values("controlpath").eq([SENTINEL_CONTROL_PATH])))
 }

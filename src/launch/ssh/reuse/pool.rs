@@ -49,7 +49,7 @@ impl Pool {
     }
 
     /// Takes an idle connection that has `key`, if there is one.
-    pub fn take_idle(&self, key: &str) -> io::Result<Option<(Slot, ControlClient)>> {
+    pub fn take_idle_connection(&self, key: &str) -> io::Result<Option<(Slot, ControlClient)>> {
         for name in self.socket_names()?.filter(|name| name.starts_with(key)) {
             let Some(slot) = self.try_lock(&name)? else { continue };
             if !has_expired(&slot.socket)
@@ -62,16 +62,16 @@ impl Pool {
         Ok(None)
     }
 
-    /// Takes a slot for a new connection. While too many logins are in progress, it waits, and returns what `take_idle` finds.
-    pub fn take_empty(
+    /// Takes a slot for a new connection. While too many logins are in progress, it waits, and returns what `take_idle_connection` finds.
+    pub fn take_empty_slot(
         &self,
         key: &str,
-        take_idle: impl Fn() -> io::Result<Option<(Slot, ControlClient)>>,
+        take_idle_connection: impl Fn() -> io::Result<Option<(Slot, ControlClient)>>,
     ) -> io::Result<(Slot, Option<ControlClient>)> {
         self.close_expired_connections()?;
-        let (mut pause, mut awaited, mut changed_at) = (INITIAL_PAUSE, Vec::new(), Instant::now());
+        let (mut pause, mut previous_logins, mut changed_at) = (INITIAL_PAUSE, Vec::new(), Instant::now());
         loop {
-            let mut logins = Vec::new();
+            let mut pending_logins = Vec::new();
             for index in 0.. {
                 let name = format!("{key}.{index}");
                 if self.0.join(&name).exists() {
@@ -80,19 +80,20 @@ impl Pool {
                 match self.try_lock(&name)? {
                     Some(slot) if !slot.socket.exists() => return Ok((slot, None)),
                     Some(_) => {}
-                    None => logins.push(index),
+                    None => pending_logins.push(index),
                 }
-                let are_stalled = logins == awaited && changed_at.elapsed() >= STALLED_LOGINS_TIMEOUT;
-                if logins.len() == LOGINS_IN_PROGRESS_MAX && !are_stalled {
+                let are_logins_stalled =
+                    pending_logins == previous_logins && changed_at.elapsed() >= STALLED_LOGINS_TIMEOUT;
+                if pending_logins.len() == LOGINS_IN_PROGRESS_MAX && !are_logins_stalled {
                     break;
                 }
             }
-            if logins != awaited {
-                (awaited, changed_at) = (logins, Instant::now());
+            if pending_logins != previous_logins {
+                (previous_logins, changed_at) = (pending_logins, Instant::now());
             }
             thread::sleep(pause);
             pause = (pause * 2).min(PAUSE_MAX);
-            if let Some((slot, client)) = take_idle()? {
+            if let Some((slot, client)) = take_idle_connection()? {
                 return Ok((slot, Some(client)));
             }
         }
@@ -162,10 +163,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locked_slot_is_not_given_out_again() {
+    fn locked_connection_slot_is_not_allocated_twice() {
         let directory = tempfile::tempdir().unwrap();
         let pool = Pool(directory.path().to_owned());
-        let take = |key| pool.take_empty(key, || Ok(None)).unwrap().0;
+        let take = |key| pool.take_empty_slot(key, || Ok(None)).unwrap().0;
         let slots = [take("a"), take("a"), take("b")];
         assert_eq!(slots.each_ref().map(|slot| slot.socket.file_name().unwrap()), ["a.0", "a.1", "b.0"]);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
@@ -176,7 +177,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("a.0");
         drop(UnixListener::bind(&socket).unwrap());
-        assert!(Pool(directory.path().to_owned()).take_idle("a").unwrap().is_none());
+        assert!(Pool(directory.path().to_owned()).take_idle_connection("a").unwrap().is_none());
         assert!(!socket.exists());
     }
 }

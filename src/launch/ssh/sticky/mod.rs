@@ -38,13 +38,20 @@ pub(crate) struct HostChooser<'a> {
     previous_choice: Option<SavedHostChoice>,
     /// Whether to rank the hosts even if the previous one is usable.
     pub force_reselect: bool,
-    pub adds_pending_load: bool,
+    pub should_add_pending_load: bool,
 }
 
 impl<'a> HostChooser<'a> {
     /// A chooser that neither reads nor stores a choice.
     pub fn stateless(query: &'a HostQuery, console: &'a Console) -> Self {
-        Self { query, console, store: None, previous_choice: None, force_reselect: false, adds_pending_load: true }
+        Self {
+            query,
+            console,
+            store: None,
+            previous_choice: None,
+            force_reselect: false,
+            should_add_pending_load: true,
+        }
     }
 
     /// Loads the choice for these options. Storage errors are warnings, so that a user over quota can still log in.
@@ -105,9 +112,9 @@ impl<'a> HostChooser<'a> {
         if !self.is_host_name_trusted(record) {
             return Err("not listed in [ssh] names");
         }
-        let same_name = table.hosts.iter().filter(|host| host.name == record.name);
+        let same_name_hosts = table.hosts.iter().filter(|host| host.name == record.name);
         let has_open_connection = record.idle_time.is_none();
-        match same_name.min_by_key(|host| (!host.state.is_available(), host.address != record.address)) {
+        match same_name_hosts.min_by_key(|host| (!host.state.is_available(), host.address != record.address)) {
             None if has_open_connection || table.up_seconds < GOSSIP_CONVERGENCE_SECONDS => {
                 Ok(placeholder_host(record))
             }
@@ -130,7 +137,7 @@ impl<'a> HostChooser<'a> {
         let is_new_host = self.previous_choice.as_ref().is_none_or(|record| record.name != host.name);
         // Probing can outlast the daemon's deadline for the first connection.
         if is_new_host
-            && self.adds_pending_load
+            && self.should_add_pending_load
             && let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment)
         {
             report_job_placements(&mut client, [(host, 1)]);

@@ -52,7 +52,7 @@ impl Literal {
 }
 
 fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Result<Operand, ValueError> {
-    let is_pattern = matches!(comparison, Comparison::Like | Comparison::Unlike);
+    let is_pattern = matches!(comparison, Comparison::MatchesPattern | Comparison::DoesNotMatchPattern);
     let bytes = || size::parse_memory(text).map(|bytes| Operand::Number(bytes as f64));
     let number =
         |number: Option<f64>| number.map(Operand::Number).ok_or_else(|| ValueError::expected(text, "a number"));

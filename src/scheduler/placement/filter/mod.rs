@@ -59,14 +59,14 @@ enum Expression {
 enum Identifier {
     Field(Field),
     /// A field name typed with capitals. A label with exactly that key takes precedence.
-    Capitalised(String, Field),
+    CapitalisedField(String, Field),
     /// A custom fact from `facts.d`.
     Fact(String),
     /// The free space in a directory of `[sense] paths`.
     FreeSpace(String),
     Label(String),
     /// A word that is not a field and may be a label, with its position in the text.
-    Bare(String, usize),
+    BareWord(String, usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,8 +77,8 @@ enum Comparison {
     AtMost,
     Greater,
     AtLeast,
-    Like,
-    Unlike,
+    MatchesPattern,
+    DoesNotMatchPattern,
 }
 
 impl PartialEq for Identifier {
@@ -141,7 +141,7 @@ impl Filter {
         };
         let summarize = |part: &Expression| {
             let count = |result: Option<bool>| hosts.iter().filter(|host| part.evaluate(host) == result).count();
-            let (singular, plural, object) = match part {
+            let (singular, plural, requirement_text) = match part {
                 Expression::Gpus(request) => ("has", "have", {
                     let installed = gpu_inventory(hosts.iter().copied());
                     if installed.is_empty() {
@@ -160,8 +160,8 @@ impl Filter {
                 (matching, total) => format!("{matching} of the {total} available hosts {plural}"),
             };
             Some(match count(None) {
-                0 => format!("{subject} {object}"),
-                unknown => format!("{subject} {object} (not reported by {unknown})"),
+                0 => format!("{subject} {requirement_text}"),
+                unknown => format!("{subject} {requirement_text} (not reported by {unknown})"),
             })
         };
         parts.iter().filter_map(summarize).collect()
@@ -180,7 +180,7 @@ impl Filter {
     pub fn first_unknown_name(&self, hosts: &[HostView]) -> Option<(&str, usize)> {
         let mut unknown_names = Vec::new();
         self.expression.visit_names(&mut |name| {
-            if let Identifier::Bare(word, position) = name
+            if let Identifier::BareWord(word, position) = name
                 && !hosts.iter().any(|host| host.labels.iter().any(|label| label.key().eq_ignore_ascii_case(word)))
             {
                 unknown_names.push((word.as_str(), *position));
@@ -301,8 +301,8 @@ fn combine_three_valued_logic(parts: impl Iterator<Item = Option<bool>>, short_c
 impl Identifier {
     fn field(&self) -> Option<&Field> {
         match self {
-            Self::Field(field) | Self::Capitalised(_, field) => Some(field),
-            Self::Fact(_) | Self::FreeSpace(_) | Self::Label(_) | Self::Bare(..) => None,
+            Self::Field(field) | Self::CapitalisedField(_, field) => Some(field),
+            Self::Fact(_) | Self::FreeSpace(_) | Self::Label(_) | Self::BareWord(..) => None,
         }
     }
 
@@ -311,16 +311,16 @@ impl Identifier {
     }
 
     fn is_static_field(&self) -> bool {
-        matches!(self, Self::Label(_) | Self::Bare(..)) || STATIC_HOST_FIELDS.iter().any(|name| self.is_field(name))
+        matches!(self, Self::Label(_) | Self::BareWord(..)) || STATIC_HOST_FIELDS.iter().any(|name| self.is_field(name))
     }
 
     fn resolve(&self, host: &HostView) -> HostValue {
         match self {
-            Self::Capitalised(key, _) if host.labels.iter().any(|label| label.key() == key) => {
+            Self::CapitalisedField(key, _) if host.labels.iter().any(|label| label.key() == key) => {
                 HostValue::from_label(key, host)
             }
-            Self::Field(field) | Self::Capitalised(_, field) => HostValue::from_field(field, host),
-            Self::Label(key) | Self::Bare(key, _) => HostValue::from_label(key, host),
+            Self::Field(field) | Self::CapitalisedField(_, field) => HostValue::from_field(field, host),
+            Self::Label(key) | Self::BareWord(key, _) => HostValue::from_label(key, host),
             Self::Fact(key) => HostValue::from_fact(key, host),
             Self::FreeSpace(name) => HostValue::from_free_space(name, host),
         }
@@ -334,7 +334,7 @@ impl fmt::Display for Identifier {
             Self::Label(key) => write!(f, "label.{key}"),
             Self::Fact(key) => write!(f, "fact.{key}"),
             Self::FreeSpace(name) => write!(f, "free.{name}"),
-            Self::Bare(word, _) | Self::Capitalised(word, _) => f.write_str(word),
+            Self::BareWord(word, _) | Self::CapitalisedField(word, _) => f.write_str(word),
         }
     }
 }
@@ -348,8 +348,8 @@ impl Comparison {
         (Self::AtLeast, ">="),
         (Self::Less, "<"),
         (Self::Greater, ">"),
-        (Self::Like, "=~"),
-        (Self::Unlike, "!~"),
+        (Self::MatchesPattern, "=~"),
+        (Self::DoesNotMatchPattern, "!~"),
     ];
 
     fn is_ordering(self) -> bool {

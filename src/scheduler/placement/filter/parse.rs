@@ -286,8 +286,8 @@ pub(super) fn parse_name(word: &str, position: usize) -> Identifier {
         }
     }
     match word.to_ascii_lowercase().parse::<Field>() {
-        Ok(field) if word.contains(char::is_uppercase) => Identifier::Capitalised(word.to_owned(), field),
+        Ok(field) if word.contains(char::is_uppercase) => Identifier::CapitalisedField(word.to_owned(), field),
         Ok(field) => Identifier::Field(field),
-        Err(_) => Identifier::Bare(word.to_owned(), position),
+        Err(_) => Identifier::BareWord(word.to_owned(), position),
     }
 }

@@ -22,7 +22,7 @@ impl FromStr for SortKey {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         let text = text.trim();
         match super::parse::parse_name(text.strip_prefix(['-', '+']).unwrap_or(text), 0) {
-            Identifier::Bare(word, _) => {
+            Identifier::BareWord(word, _) => {
                 Err(ValueError::expected(&word, "a field (see --fields help), label.KEY or fact.KEY"))
             }
             name => Ok(Self { name, is_descending: text.starts_with('-') }),

@@ -211,7 +211,7 @@ fn globs_follow_shell_rules() {
 }
 
 #[test]
-fn only_static_fields_exclude_a_host_permanently() {
+fn could_match_when_idle_ignores_dynamic_fields() {
     let host = HostView { memory_total_mib: Some(32 << 10), ..host() };
     let could_match = |text: &str| text.parse::<Filter>().unwrap().could_match_when_idle(&host);
     for text in ["load < 1", "mem > 30G", "cores > 8 || !console", "!(room == B12 && load > 1)"] {
@@ -226,7 +226,7 @@ fn names() -> impl Strategy<Value = Identifier> {
     prop_oneof![
         prop::sample::select(&["load1", "cores", "console", "room", "nothing", "mem"][..]).prop_map(|name| name
             .parse::<Field>()
-            .map_or_else(|_| Identifier::Bare(name.to_owned(), 0), Identifier::Field)),
+            .map_or_else(|_| Identifier::BareWord(name.to_owned(), 0), Identifier::Field)),
         prop::sample::select(&["a", "room"][..]).prop_map(|key| Identifier::Label(key.to_owned())),
     ]
 }

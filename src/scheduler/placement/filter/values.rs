@@ -34,14 +34,12 @@ impl HostValue {
         match field.value(host) {
             Value::Unknown => Self::Unknown,
             Value::Flag(flag) => Self::Flag(flag),
-            Value::Number(number) => {
-                Self::Number(number as f64 / f64::from(field.unit.stored_per_displayed_unit()), field.unit)
-            }
+            Value::Number(number) => Self::Number(number as f64 / f64::from(field.unit.display_divisor()), field.unit),
             Value::Text(text) => Self::Texts(vec![text]),
             Value::TextList(texts) => Self::Texts(texts),
             Value::Labels(labels) => Self::Texts(labels.iter().map(ToString::to_string).collect()),
-            Value::Amounts(amounts) => count(amounts.len()),
-            Value::Devices(devices) => count(devices.len()),
+            Value::NamedByteCounts(amounts) => count(amounts.len()),
+            Value::GpuList(devices) => count(devices.len()),
             Value::Facts(facts) => count(facts.len()),
         }
     }
@@ -89,7 +87,9 @@ impl HostValue {
     pub fn compare(&self, comparison: Comparison, literal: &Literal) -> Option<bool> {
         match comparison {
             Comparison::NotEqual => return self.compare(Comparison::Equal, literal).map(|is_match| !is_match),
-            Comparison::Unlike => return self.compare(Comparison::Like, literal).map(|is_match| !is_match),
+            Comparison::DoesNotMatchPattern => {
+                return self.compare(Comparison::MatchesPattern, literal).map(|is_match| !is_match);
+            }
             _ => {}
         }
         match (self, &literal.value) {
@@ -150,8 +150,8 @@ fn compare_numbers(comparison: Comparison, number: f64, other: f64) -> bool {
         Comparison::AtMost => number <= other,
         Comparison::Greater => number > other,
         Comparison::AtLeast => number >= other,
-        Comparison::Equal | Comparison::Like => is_equal,
-        Comparison::NotEqual | Comparison::Unlike => !is_equal,
+        Comparison::Equal | Comparison::MatchesPattern => is_equal,
+        Comparison::NotEqual | Comparison::DoesNotMatchPattern => !is_equal,
     }
 }
 

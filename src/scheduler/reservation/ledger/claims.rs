@@ -6,7 +6,7 @@ use super::grant::Grant;
 use super::plan::{Allotment, Plan, Pool};
 use super::queue::QueueEntry;
 use super::request::Request;
-use super::set_aside::INITIAL_LIMIT;
+use super::set_aside::INITIAL_SET_ASIDE_LIMIT;
 use super::{JOB_START_TIMEOUT, RESTART_GRACE_PERIOD, ReservationLedger, UNUSED_GRANT_LIFETIME};
 use crate::model::job::{AnswerDetails, ClaimDetails, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
@@ -16,7 +16,7 @@ use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 const JOB_SLOT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The shortfall of a request that lacks the whole host. Each rival adds as much.
-const WHOLE_HOST_SHORTFALL: f64 = 100.0;
+const SHORTFALL_POINTS_PER_HOST: f64 = 100.0;
 
 impl ReservationLedger {
     /// Answers a claim without details from host `requester`. The answer is never `Open`, on which older clients start
@@ -41,7 +41,7 @@ impl ReservationLedger {
         let mut woken = Vec::new();
         for (index, allotment) in &self.plan.allotments {
             let entry = &self.queue.entries[*index];
-            if allotment.obstacle.is_none() && !entry.is_notified && self.is_ready_for(now, &entry.request.demand) {
+            if allotment.wait_reason.is_none() && !entry.is_notified && self.is_ready_for(now, &entry.request.demand) {
                 woken.extend(RequestId::decode(entry.request.number).map(|id| (entry.request.requester, id)));
                 self.queue.entries[*index].is_notified = true;
             }
@@ -51,12 +51,12 @@ impl ReservationLedger {
 
     fn answer(&mut self, now: Timestamp, claim: Claim, request: &Request) -> (ClaimAnswer, AnswerDetails) {
         self.advance(now);
-        let is_own = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
+        let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
         let answer = if claim.count == 0 {
             self.cancel(now, request, claim.waits);
             ClaimAnswer::Given(0)
-        } else if let Some(grant) = self.grants.iter().find(is_own) {
-            ClaimAnswer::Given(grant.answered_mask())
+        } else if let Some(grant) = self.grants.iter().find(matches_request) {
+            ClaimAnswer::Given(grant.reply_device_mask())
         } else if self.finished_requests.contains(&claim.request) {
             ClaimAnswer::NotNow(0)
         } else {
@@ -75,38 +75,41 @@ impl ReservationLedger {
         request: &Request,
         index: Option<usize>,
     ) -> (ClaimAnswer, AnswerDetails) {
-        let allotment = self.allotment_in(now, &self.plan, request, index);
-        let (demand, fits) = (&request.demand, allotment.obstacle.is_none());
+        let allotment = self.find_or_compute_allotment(now, &self.plan, request, index);
+        let (demand, fits) = (&request.demand, allotment.wait_reason.is_none());
         let can_serve = fits && self.is_ready_for(now, demand);
         if can_serve && !request.intent.is_probe {
-            return (ClaimAnswer::Given(self.grant(now, request, index, allotment.kept)), AnswerDetails::default());
+            return (ClaimAnswer::Given(self.grant(now, request, index, allotment.withheld)), AnswerDetails::default());
         }
-        let ahead = self.count_ahead(request, index);
+        let waiters_ahead = self.count_waiters_ahead(request, index);
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
             (entry.is_notified, entry.ready_since) = (can_serve, can_serve.then(|| entry.ready_since.unwrap_or(now)));
         }
         if can_serve {
             let details = AnswerDetails { reason: Some(WaitReason::Resources), shortfall: Some(0) };
-            return (ClaimAnswer::NotNow(ahead as u32), details);
+            return (ClaimAnswer::NotNow(waiters_ahead as u32), details);
         }
         let possibly_idle = self.measured.possibly_idle_gpus(now);
-        let lacks_host_sample = demand.has_amounts() && self.measured.host_sampled_at.is_none();
+        let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample
             || demand.has_gpus()
                 && possibly_idle != self.measured.idle_gpus
-                && self.allotment_in(now, &self.make_plan(now, possibly_idle), request, index).obstacle.is_none();
+                && self
+                    .find_or_compute_allotment(now, &self.make_plan(now, possibly_idle), request, index)
+                    .wait_reason
+                    .is_none();
         self.needs_sample |= may_fit_after_sample && (!fits || !self.measured.has_recent_gpu_sample(now));
-        let is_settling = (fits || may_fit_after_sample) && RequestId::decode(request.number).is_some();
+        let should_retry_soon = (fits || may_fit_after_sample) && RequestId::decode(request.number).is_some();
         let details = AnswerDetails {
-            reason: allotment.obstacle.or(Some(WaitReason::Resources)),
-            shortfall: index.and_then(|index| self.shortfall(now, index, &allotment, ahead)),
+            reason: allotment.wait_reason.or(Some(WaitReason::Resources)),
+            shortfall: index.and_then(|index| self.shortfall(now, index, &allotment, waiters_ahead)),
         };
-        (ClaimAnswer::NotNow(ahead as u32 | if is_settling { RETRY_SOON_BIT } else { 0 }), details)
+        (ClaimAnswer::NotNow(waiters_ahead as u32 | if should_retry_soon { RETRY_SOON_BIT } else { 0 }), details)
     }
 
     /// The number of earlier waiters that compete with `request`.
-    fn count_ahead(&self, request: &Request, index: Option<usize>) -> usize {
+    fn count_waiters_ahead(&self, request: &Request, index: Option<usize>) -> usize {
         let eligible_since = index.map(|index| self.queue.entries[index].eligible_since);
         let competes = |other: &&QueueEntry| match (request.is_placeholder, other.request.is_placeholder) {
             (true, _) => true,
@@ -117,37 +120,46 @@ impl ReservationLedger {
         earlier.map(|(other, _)| &self.queue.entries[*other]).filter(competes).count()
     }
 
-    fn allotment_in(&self, now: Timestamp, plan: &Plan, request: &Request, index: Option<usize>) -> Allotment {
+    fn find_or_compute_allotment(
+        &self,
+        now: Timestamp,
+        plan: &Plan,
+        request: &Request,
+        index: Option<usize>,
+    ) -> Allotment {
         let planned = plan.allotments.iter().find(|(other, _)| Some(*other) == index);
         planned.map_or_else(|| self.allot(now, plan, request), |(_, allotment)| *allotment)
     }
 
     /// How poor a choice for setting aside this host is. `None` sends the waiter elsewhere.
-    fn shortfall(&self, now: Timestamp, index: usize, allotment: &Allotment, ahead: usize) -> Option<u16> {
+    fn shortfall(&self, now: Timestamp, index: usize, allotment: &Allotment, waiters_ahead: usize) -> Option<u16> {
         let entry = &self.queue.entries[index];
         let is_refused =
-            allotment.obstacle == Some(WaitReason::NoEligibleHost) || self.exceeds_gpu_limit_alone(&entry.request);
+            allotment.wait_reason == Some(WaitReason::NoEligibleHost) || self.is_larger_than_gpu_limit(&entry.request);
         // A daemon that has just started cannot judge the request yet.
-        let is_willing =
+        let can_set_aside =
             self.may_set_aside_for(now, &entry.request) || now.since(self.started_at) < RESTART_GRACE_PERIOD;
-        let is_fruitless = entry.fruitless_time >= INITIAL_LIMIT && !allotment.is_set_aside;
-        if is_refused || is_fruitless || !is_willing {
+        let has_set_aside_timed_out = entry.unmet_set_aside_time >= INITIAL_SET_ASIDE_LIMIT && !allotment.is_set_aside;
+        if is_refused || has_set_aside_timed_out || !can_set_aside {
             return None;
         }
-        let is_rival = |other: &&Request| other.intent.set_aside && other.number != entry.request.number;
-        let rivals = ahead + self.queue.active_requests().filter(is_rival).count();
-        let is_at_limit = allotment.obstacle == Some(WaitReason::UserLimit);
-        let missing = if is_at_limit { 1.0 } else { self.missing_share(allotment.offered, &entry.request.demand) };
-        Some((((rivals as f64 + missing) * WHOLE_HOST_SHORTFALL) as u16).max(1))
+        let is_competing_request = |other: &&Request| other.intent.set_aside && other.number != entry.request.number;
+        let competitor_count = waiters_ahead + self.queue.active_requests().filter(is_competing_request).count();
+        let is_at_limit = allotment.wait_reason == Some(WaitReason::UserLimit);
+        let missing_fraction =
+            if is_at_limit { 1.0 } else { self.missing_share(allotment.available, &entry.request.demand) };
+        Some((((competitor_count as f64 + missing_fraction) * SHORTFALL_POINTS_PER_HOST) as u16).max(1))
     }
 
-    fn grant(&mut self, now: Timestamp, request: &Request, index: Option<usize>, part: Pool) -> u32 {
+    fn grant(&mut self, now: Timestamp, request: &Request, index: Option<usize>, allocation: Pool) -> u32 {
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
             (entry.is_active, entry.was_granted, entry.ready_since) = (false, true, None);
         }
-        let lifetime = match (request.demand.has_gpus() || request.demand.has_amounts(), expects_holder(request.number))
-        {
+        let lifetime = match (
+            request.demand.has_gpus() || request.demand.needs_cpus_or_memory(),
+            expects_holder(request.number),
+        ) {
             (false, _) => JOB_SLOT_LIFETIME,
             (true, false) => UNUSED_GRANT_LIFETIME,
             (true, true) => JOB_START_TIMEOUT,
@@ -155,9 +167,9 @@ impl ReservationLedger {
         let grant = Grant {
             claimant: Some(request.user.clone()),
             expires_at: now.after(lifetime),
-            ..Grant::new(request.requester, request.number, part, now)
+            ..Grant::new(request.requester, request.number, allocation, now)
         };
-        let mask = grant.answered_mask();
+        let mask = grant.reply_device_mask();
         self.grants.push(grant);
         self.replan(now);
         mask

@@ -30,7 +30,7 @@ pub(super) struct Grant {
     pub cpus: u32,
     pub memory_mib: u32,
     /// Memory that the job is about to allocate, so that samples do not show it yet.
-    pub promised_memory_mib: u32,
+    pub pending_allocation_mib: u32,
     pub granted_at: Timestamp,
     /// Applies unless the holder's processes are watched.
     pub expires_at: Timestamp,
@@ -48,15 +48,15 @@ pub(super) struct Holder {
 }
 
 impl Grant {
-    pub fn new(requester: NodeId, request: u64, part: Pool, granted_at: Timestamp) -> Self {
+    pub fn new(requester: NodeId, request: u64, allocation: Pool, granted_at: Timestamp) -> Self {
         Self {
             requester,
             request,
             claimant: None,
-            devices: part.devices,
-            cpus: part.cpus,
-            memory_mib: part.memory_mib,
-            promised_memory_mib: part.free_memory_mib,
+            devices: allocation.devices,
+            cpus: allocation.cpus,
+            memory_mib: allocation.memory_mib,
+            pending_allocation_mib: allocation.free_memory_mib,
             granted_at,
             expires_at: granted_at,
             last_busy: None,
@@ -69,7 +69,7 @@ impl Grant {
     }
 
     /// The mask in the answer to its claim.
-    pub fn answered_mask(&self) -> u32 {
+    pub fn reply_device_mask(&self) -> u32 {
         if self.devices == 0 { Claim::JOB_SLOT } else { self.devices }
     }
 
@@ -85,13 +85,13 @@ impl Grant {
         Holdings {
             gpus: self.gpu_mask().count_ones(),
             cpus: self.cpus,
-            memory_mib: self.memory_mib.max(self.promised_memory_mib),
+            memory_mib: self.memory_mib.max(self.pending_allocation_mib),
             has_job_slot: self.devices & Claim::JOB_SLOT != 0,
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.devices | self.cpus | self.memory_mib | self.promised_memory_mib == 0
+        self.devices | self.cpus | self.memory_mib | self.pending_allocation_mib == 0
     }
 
     /// The claimant, and the holder's account if that is another.

@@ -6,7 +6,7 @@ use super::grant::{Grant, Holder, ReservationOwner};
 use super::plan::Pool;
 use super::queue::QueueEntry;
 use super::request::{ALL_GPUS_MASK, Demand, User};
-use super::{MEMORY_PROMISE_DURATION, RESTART_GRACE_PERIOD, ReservationLedger};
+use super::{MEMORY_ALLOCATION_PERIOD, RESTART_GRACE_PERIOD, ReservationLedger};
 use crate::model::job::{HeldJob, Resources};
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
 use crate::model::{Claim, Timestamp};
@@ -38,7 +38,7 @@ impl ReservationLedger {
     }
 
     /// Takes over, renews or restores the reservation of `job`, which may be empty. A running job without GPUs sets
-    /// `running_on` to [`Claim::JOB_SLOT`].
+    /// `active_gpu_mask` to [`Claim::JOB_SLOT`].
     pub fn hold_job(
         &mut self,
         now: Timestamp,
@@ -94,12 +94,14 @@ impl ReservationLedger {
         resources: Resources,
     ) -> Result<usize, HoldReservationAnswer> {
         // The job slot is never held: it expires on its own.
-        let is_own = |grant: &Grant| {
+        let matches_request = |grant: &Grant| {
             grant.request == hold.request
                 && grant.devices & Claim::JOB_SLOT == 0
-                && (grant.holder.is_some() || hold.running_on == 0 || hold.running_on & ALL_GPUS_MASK == grant.devices)
+                && (grant.holder.is_some()
+                    || hold.active_gpu_mask == 0
+                    || hold.active_gpu_mask & ALL_GPUS_MASK == grant.devices)
         };
-        if let Some(index) = self.grants.iter().position(is_own) {
+        if let Some(index) = self.grants.iter().position(matches_request) {
             return Ok(index);
         }
         if self.grants.iter().filter(|grant| grant.is_held_by(owner.uid)).count() >= HOLDS_PER_USER_MAX {
@@ -112,51 +114,53 @@ impl ReservationLedger {
             memory_mib: resources.memory_mib,
             free_memory_mib: resources.memory_mib,
         };
-        let part = if hold.running_on == 0 {
-            self.admit_late_job(now, hold, owner, &demand)?
+        let allocation = if hold.active_gpu_mask == 0 {
+            self.admit_job_without_grant(now, hold, owner, &demand)?
         } else {
             self.restore_running_job(now, hold, &demand)?
         };
         let granted_at = now.before(Duration::from_secs(hold.age_seconds.into()));
-        self.grants.push(Grant::new(hold.host, hold.request, part, granted_at));
+        self.grants.push(Grant::new(hold.host, hold.request, allocation, granted_at));
         Ok(self.grants.len() - 1)
     }
 
     /// Finds resources for a job that has not started and has no grant. It goes before the waiters only if its grant has
     /// expired or may have been lost in a restart.
-    fn admit_late_job(
+    fn admit_job_without_grant(
         &mut self,
         now: Timestamp,
         hold: HoldReservationRequest,
         owner: &ReservationOwner,
         demand: &Demand,
     ) -> Result<Pool, HoldReservationAnswer> {
-        if demand.count == 0 && !demand.has_amounts() {
+        if demand.count == 0 && !demand.needs_cpus_or_memory() {
             return Ok(Pool::default());
         }
         let held_gpus = owner.name.clone().map_or(0, |name| self.usage.gpus_held_by(&User::Named(name)));
         if self.limits.max_gpus_per_user.is_some_and(|limit| held_gpus + demand.gpu_count() > limit.into()) {
             return Err(HoldReservationAnswer::Unavailable);
         }
-        let had_turn = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_JOB_PRIORITY_PERIOD
+        let may_skip_queue = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_JOB_PRIORITY_PERIOD
             || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.number == hold.request);
-        let pool_with = |idle_gpus| {
+        let pool_given_idle_gpus = |idle_gpus| {
             let plan = self.make_plan(now, idle_gpus);
-            if had_turn { plan.free } else { plan.left }
+            if may_skip_queue { plan.free } else { plan.remaining }
         };
-        let pool = pool_with(self.measured.idle_gpus);
-        if pool.lack(demand).is_none() && self.has_current_state_for(now, demand) {
-            return Ok(pool.part_for(demand));
+        let pool = pool_given_idle_gpus(self.measured.idle_gpus);
+        if pool.shortage_reason(demand).is_none() && self.has_fresh_data_for(now, demand) {
+            return Ok(pool.partial_allocation_for(demand));
         }
-        let lacks_host_sample = demand.has_amounts() && self.measured.host_sampled_at.is_none();
-        if !lacks_host_sample && pool_with(self.measured.possibly_idle_gpus(now)).lack(demand).is_some() {
+        let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
+        if !lacks_host_sample
+            && pool_given_idle_gpus(self.measured.possibly_idle_gpus(now)).shortage_reason(demand).is_some()
+        {
             return Err(HoldReservationAnswer::Unavailable);
         }
-        if had_turn {
+        if may_skip_queue {
             self.late_job_priority_end = now.after(LATE_JOB_PRIORITY_PERIOD);
         }
         self.needs_sample = true;
-        Err(HoldReservationAnswer::Settling)
+        Err(HoldReservationAnswer::NotReady)
     }
 
     /// Returns what a running job that the ledger does not know may keep.
@@ -169,15 +173,15 @@ impl ReservationLedger {
         hold: HoldReservationRequest,
         demand: &Demand,
     ) -> Result<Pool, HoldReservationAnswer> {
-        let (devices, uptime) = (hold.running_on & ALL_GPUS_MASK, now.since(self.started_at));
+        let (devices, uptime) = (hold.active_gpu_mask & ALL_GPUS_MASK, now.since(self.started_at));
         let predates_daemon = u64::from(hold.age_seconds) + 1 >= uptime.as_secs();
         let follows_restart = uptime < RESTART_GRACE_PERIOD || uptime < RESTORE_PERIOD && predates_daemon;
         let (mut held, mut wanted) = (0, self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting));
         for grant in &self.grants {
             *if grant.holder.is_some() { &mut held } else { &mut wanted } |= grant.devices;
         }
-        let contested = if follows_restart { 0 } else { wanted & self.measured.possibly_idle_gpus(now) };
-        if devices & (held | contested) != 0 {
+        let contested_gpus = if follows_restart { 0 } else { wanted & self.measured.possibly_idle_gpus(now) };
+        if devices & (held | contested_gpus) != 0 {
             return Err(HoldReservationAnswer::Unavailable);
         }
         // A running job outranks a grant whose job has not started. That job's holder will reserve again.
@@ -186,14 +190,14 @@ impl ReservationLedger {
             grant.holder.is_some() || grant.devices & devices == 0 && !is_superseded
         });
         let reserved = self.reserved_resources();
-        let are_amounts_free = !self.queue.active_requests().any(|other| other.demand.has_amounts())
+        let are_cpus_and_memory_free = !self.queue.active_requests().any(|other| other.demand.needs_cpus_or_memory())
             && u32::from(reserved.cpus) + demand.cpus <= self.measured.host.cores.into()
             && reserved.memory_mib.saturating_add(demand.memory_mib) <= self.measured.host.memory_total_mib;
-        if !follows_restart && !are_amounts_free {
+        if !follows_restart && !are_cpus_and_memory_free {
             return Ok(Pool { devices, ..Pool::default() });
         }
         self.measured.record_restored_cpus(demand.cpus);
-        let is_allocating = Duration::from_secs(hold.age_seconds.into()) < MEMORY_PROMISE_DURATION;
+        let is_allocating = Duration::from_secs(hold.age_seconds.into()) < MEMORY_ALLOCATION_PERIOD;
         let free_memory_mib = if is_allocating { demand.memory_mib } else { 0 };
         Ok(Pool { devices, cpus: demand.cpus, memory_mib: demand.memory_mib, free_memory_mib })
     }
@@ -206,7 +210,7 @@ impl ReservationLedger {
         job: Option<HeldJob>,
     ) -> HoldReservationAnswer {
         let grant = &mut self.grants[index];
-        let is_arrival = grant.holder.is_none();
+        let is_new_holder = grant.holder.is_none();
         let holder = grant.holder.get_or_insert_with(|| Holder {
             owner: owner.clone(),
             user: None,
@@ -224,7 +228,7 @@ impl ReservationLedger {
         holder.user = holder.owner.name.clone().map(User::Named);
         holder.job = job.or(holder.job.take());
         grant.expires_at = now.after(LEASE_DURATION);
-        let is_served = |entry: &mut QueueEntry| is_arrival && entry.request.number == grant.request;
+        let is_served = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
         for entry in self.queue.entries.extract_if(.., is_served) {
             self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);
             if !entry.set_aside_time.is_zero() {

@@ -13,7 +13,7 @@ use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, Timestamp};
 
 /// A probe that fits keeps its part for this long, so that its waiter can choose this host for setting aside.
-const OFFER_LIFETIME: Duration = Duration::from_secs(5);
+const PROBE_OFFER_LIFETIME: Duration = Duration::from_secs(5);
 
 /// Resources that are free, or a part of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) struct Pool {
 
 impl Pool {
     /// The first resource of which there is too little.
-    pub fn lack(&self, demand: &Demand) -> Option<WaitReason> {
+    pub fn shortage_reason(&self, demand: &Demand) -> Option<WaitReason> {
         if self.lacks_devices(demand) {
             Some(if demand.has_gpus() { WaitReason::Gpus } else { WaitReason::EarlierJobs })
         } else if self.cpus < demand.cpus {
@@ -47,7 +47,7 @@ impl Pool {
 
     /// As much of `demand` as there is. CPUs and memory follow only once the GPUs are complete, because a GPU job that ends
     /// usually frees them too.
-    pub fn part_for(&self, demand: &Demand) -> Self {
+    pub fn partial_allocation_for(&self, demand: &Demand) -> Self {
         let devices = lowest_set_bits(self.devices & demand.fitting, demand.count);
         if self.lacks_devices(demand) {
             return Self { devices, ..Self::default() };
@@ -74,12 +74,12 @@ impl Pool {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Allotment {
     /// `None` if it can be served.
-    pub obstacle: Option<WaitReason>,
+    pub wait_reason: Option<WaitReason>,
     /// What the earlier requests leave.
-    pub offered: Pool,
+    pub available: Pool,
     /// What it keeps from later requests.
-    pub kept: Pool,
-    /// Whether `kept` stays idle until other resources, here or elsewhere, become free.
+    pub withheld: Pool,
+    /// Whether `withheld` stays idle until other resources, here or elsewhere, become free.
     pub is_set_aside: bool,
 }
 
@@ -89,7 +89,7 @@ pub(super) struct Plan {
     pub allotments: Vec<(usize, Allotment)>,
     /// What is free before and after the waiters.
     pub free: Pool,
-    pub left: Pool,
+    pub remaining: Pool,
 }
 
 impl ReservationLedger {
@@ -97,23 +97,25 @@ impl ReservationLedger {
     pub(super) fn make_plan(&self, now: Timestamp, idle_gpus: u32) -> Plan {
         let free = self.free_pool(idle_gpus);
         let order = self.queue.service_order(&self.usage);
-        let mut plan = Plan { allotments: Vec::with_capacity(order.len()), free, left: free };
-        let mut oldest_placeholder_claim: Option<Timestamp> = None;
+        let mut plan = Plan { allotments: Vec::with_capacity(order.len()), free, remaining: free };
+        let mut earliest_placeholder_claim_time: Option<Timestamp> = None;
         for index in order {
             let entry = &self.queue.entries[index];
             let mut allotment = self.allot(now, &plan, &entry.request);
-            let has_offer_lapsed = entry.ready_since.is_some_and(|since| now.since(since) > OFFER_LIFETIME);
-            if allotment.is_set_aside && !entry.request.intent.set_aside && has_offer_lapsed {
-                (allotment.kept, allotment.is_set_aside) = (Pool::default(), false);
+            let has_probe_offer_expired =
+                entry.ready_since.is_some_and(|since| now.since(since) > PROBE_OFFER_LIFETIME);
+            if allotment.is_set_aside && !entry.request.intent.set_aside && has_probe_offer_expired {
+                (allotment.withheld, allotment.is_set_aside) = (Pool::default(), false);
             }
             // An earlier placeholder may have become eligible at the same moment, so it gets to ask first.
-            if oldest_placeholder_claim.is_some_and(|heard| heard < entry.eligible_since) {
-                allotment.obstacle.get_or_insert(WaitReason::EarlierJobs);
+            if earliest_placeholder_claim_time.is_some_and(|heard| heard < entry.eligible_since) {
+                allotment.wait_reason.get_or_insert(WaitReason::EarlierJobs);
             }
             if entry.request.is_placeholder {
-                oldest_placeholder_claim = oldest_placeholder_claim.into_iter().chain([entry.last_heard]).min();
+                earliest_placeholder_claim_time =
+                    earliest_placeholder_claim_time.into_iter().chain([entry.last_heard]).min();
             }
-            plan.left = plan.left.without(allotment.kept);
+            plan.remaining = plan.remaining.without(allotment.withheld);
             plan.allotments.push((index, allotment));
         }
         plan
@@ -121,36 +123,36 @@ impl ReservationLedger {
 
     /// The result for `request` if it comes after all requests in `plan`.
     pub(super) fn allot(&self, now: Timestamp, plan: &Plan, request: &Request) -> Allotment {
-        let (demand, offered) = (&request.demand, plan.left);
-        let refused =
-            |reason| Allotment { obstacle: Some(reason), offered, kept: Pool::default(), is_set_aside: false };
-        if let Some(reason) = self.policy_obstacle(now, plan, request) {
-            return refused(reason);
+        let (demand, available) = (&request.demand, plan.remaining);
+        let refused_allotment =
+            |reason| Allotment { wait_reason: Some(reason), available, withheld: Pool::default(), is_set_aside: false };
+        if let Some(reason) = self.policy_wait_reason(now, plan, request) {
+            return refused_allotment(reason);
         }
-        let obstacle = offered.lack(demand).map(|_| {
-            plan.free.lack(demand).unwrap_or_else(|| {
+        let wait_reason = available.shortage_reason(demand).map(|_| {
+            plan.free.shortage_reason(demand).unwrap_or_else(|| {
                 let is_set_aside = plan.allotments.iter().any(|(_, allotment)| allotment.is_set_aside);
                 if is_set_aside { WaitReason::SetAside } else { WaitReason::EarlierJobs }
             })
         });
-        let can_start = obstacle.is_none() && !request.intent.is_probe;
-        let is_wanted = request.intent.set_aside || obstacle.is_none();
-        let keeps = can_start || is_wanted && self.may_set_aside_for(now, request);
-        let kept = if keeps { offered.part_for(demand) } else { Pool::default() };
-        Allotment { obstacle, offered, kept, is_set_aside: !can_start && kept != Pool::default() }
+        let can_start = wait_reason.is_none() && !request.intent.is_probe;
+        let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
+        let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);
+        let withheld = if should_withhold { available.partial_allocation_for(demand) } else { Pool::default() };
+        Allotment { wait_reason, available, withheld, is_set_aside: !can_start && withheld != Pool::default() }
     }
 
     /// Whether the host is willing to keep resources idle for `request`, and the end of its jobs could free enough.
     pub(super) fn may_set_aside_for(&self, now: Timestamp, request: &Request) -> bool {
-        let held_memory = self.grants.iter().map(|grant| grant.memory_mib.max(grant.promised_memory_mib));
-        let attainable = Pool {
+        let held_memory = self.grants.iter().map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
+        let attainable_resources = Pool {
             devices: self.measured.all_gpus | Claim::JOB_SLOT,
             cpus: self.measured.usable_cpus(),
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: held_memory.fold(self.measured.host.memory_available_mib, u32::saturating_add),
         };
         !self.set_aside_limit.is_paused()
-            && attainable.lack(&request.demand).is_none()
+            && attainable_resources.shortage_reason(&request.demand).is_none()
             && !self.credits.is_exhausted(now, &request.user)
     }
 
@@ -166,7 +168,7 @@ impl ReservationLedger {
     }
 
     /// What stops `request` however much is free.
-    fn policy_obstacle(&self, now: Timestamp, plan: &Plan, request: &Request) -> Option<WaitReason> {
+    fn policy_wait_reason(&self, now: Timestamp, plan: &Plan, request: &Request) -> Option<WaitReason> {
         let exceeds_time_limit = (request.time_limit_seconds.zip(self.limits.max_job_time_seconds))
             .is_some_and(|(requested, limit)| requested > limit);
         if request.is_placeholder || exceeds_time_limit {
@@ -176,22 +178,22 @@ impl ReservationLedger {
             return None;
         }
         let exceeds_gpu_limit = self.limits.max_gpus_per_user.is_some_and(|limit| {
-            let own =
+            let same_user_allotments =
                 plan.allotments.iter().filter(|(index, _)| self.queue.entries[*index].request.user == request.user);
-            let kept_gpus = |(index, allotment): &(usize, Allotment)| {
+            let withheld_gpu_count = |(index, allotment): &(usize, Allotment)| {
                 let earlier = &self.queue.entries[*index].request;
                 // Otherwise the user's smaller jobs would keep it at the limit.
                 if earlier.intent.set_aside
-                    && allotment.obstacle == Some(WaitReason::UserLimit)
-                    && !self.exceeds_gpu_limit_alone(earlier)
+                    && allotment.wait_reason == Some(WaitReason::UserLimit)
+                    && !self.is_larger_than_gpu_limit(earlier)
                 {
                     earlier.demand.gpu_count()
                 } else {
-                    (allotment.kept.devices & ALL_GPUS_MASK).count_ones()
+                    (allotment.withheld.devices & ALL_GPUS_MASK).count_ones()
                 }
             };
-            let kept: u32 = own.map(kept_gpus).sum();
-            self.usage.gpus_held_by(&request.user) + kept + request.demand.gpu_count() > limit.into()
+            let withheld: u32 = same_user_allotments.map(withheld_gpu_count).sum();
+            self.usage.gpus_held_by(&request.user) + withheld + request.demand.gpu_count() > limit.into()
         });
         // A user without credit gets one unclaimed grant at a time.
         let is_throttled = self.credits.is_exhausted(now, &request.user)
@@ -202,7 +204,7 @@ impl ReservationLedger {
     }
 
     /// Whether `request` would exceed `max_gpus_per_user` even if its user held nothing.
-    pub(super) fn exceeds_gpu_limit_alone(&self, request: &Request) -> bool {
+    pub(super) fn is_larger_than_gpu_limit(&self, request: &Request) -> bool {
         self.limits.max_gpus_per_user.is_some_and(|limit| request.demand.gpu_count() > limit.into())
     }
 
@@ -219,7 +221,7 @@ impl ReservationLedger {
                 devices: grant.devices,
                 cpus: grant.cpus,
                 memory_mib: grant.memory_mib,
-                free_memory_mib: grant.promised_memory_mib,
+                free_memory_mib: grant.pending_allocation_mib,
             })
         })
     }

@@ -10,7 +10,7 @@ use crate::scheduler::reservation::waiter::SET_ASIDE_SILENCE_MAX;
 
 /// A silent waiter is skipped after the first period and loses its position after the second.
 const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(10);
-const POSITION_LIFETIME: Duration = Duration::from_secs(900);
+const QUEUE_POSITION_LIFETIME: Duration = Duration::from_secs(900);
 
 /// Further waiters join as room becomes available. In a full queue, they displace those of the user who has most.
 pub(super) const WAITERS_PER_USER_MAX: usize = 256;
@@ -36,7 +36,7 @@ pub(super) struct QueueEntry {
     /// The credit that an anonymous user has paid for that. It is refunded when a holder arrives.
     pub charged_gpu_seconds: f64,
     /// How long it has asked for setting aside while there was nothing to set aside.
-    pub fruitless_time: Duration,
+    pub unmet_set_aside_time: Duration,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub fn position(&self, requester: NodeId, number: u64) -> Option<usize> {
-        self.entries.iter().position(|entry| entry.request.has_waiter(requester, number))
+        self.entries.iter().position(|entry| entry.request.is_from_waiter(requester, number))
     }
 
     pub fn active_requests(&self) -> impl Iterator<Item = &Request> {
@@ -62,7 +62,7 @@ impl Queue {
                 entry.eligible_since = now;
             }
             if !request.intent.set_aside {
-                entry.fruitless_time = Duration::ZERO;
+                entry.unmet_set_aside_time = Duration::ZERO;
             }
             entry.request.clone_from(request);
             entry.submitted_unix_micros = request.submitted_unix_micros.unwrap_or(entry.submitted_unix_micros);
@@ -85,18 +85,18 @@ impl Queue {
             ready_since: None,
             set_aside_time: Duration::ZERO,
             charged_gpu_seconds: 0.0,
-            fruitless_time: Duration::ZERO,
+            unmet_set_aside_time: Duration::ZERO,
         });
         Some(self.entries.len() - 1)
     }
 
     pub fn expire(&mut self, now: Timestamp) {
         self.entries.retain_mut(|entry| {
-            let silence = now.since(entry.last_heard);
-            let has_chosen_host = entry.request.intent.set_aside && entry.request.user.name().is_some();
-            let timeout = if has_chosen_host { SET_ASIDE_SILENCE_MAX } else { INACTIVITY_TIMEOUT };
-            entry.is_active &= silence <= timeout;
-            silence <= POSITION_LIFETIME
+            let time_since_heard = now.since(entry.last_heard);
+            let is_named_set_aside_request = entry.request.intent.set_aside && entry.request.user.name().is_some();
+            let timeout = if is_named_set_aside_request { SET_ASIDE_SILENCE_MAX } else { INACTIVITY_TIMEOUT };
+            entry.is_active &= time_since_heard <= timeout;
+            time_since_heard <= QUEUE_POSITION_LIFETIME
         });
     }
 
@@ -105,16 +105,17 @@ impl Queue {
     /// Hosts rank users differently, so two requests for several hosts could each collect what the other lacks. Such a
     /// request is therefore preceded by all that outrank it in an order that every host agrees on.
     pub fn service_order(&self, usage: &UsageAccounts) -> Vec<usize> {
-        let mut fair: Vec<(f64, u64, usize)> = (self.entries.iter().enumerate())
+        let mut fair_share_order: Vec<(f64, u64, usize)> = (self.entries.iter().enumerate())
             .filter(|(_, entry)| entry.is_active)
             .map(|(index, entry)| (usage.share(&entry.request.user), entry.submitted_unix_micros, index))
             .collect();
-        fair.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then((a.1, a.2).cmp(&(b.1, b.2))));
+        fair_share_order.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then((a.1, a.2).cmp(&(b.1, b.2))));
         let rank = |index: usize| self.entries[index].request.multi_host_rank.map(|rank| (rank, index));
-        let mut multi_host: Vec<_> = fair.iter().filter_map(|(.., index)| rank(*index)).collect();
+        let mut multi_host: Vec<_> = fair_share_order.iter().filter_map(|(.., index)| rank(*index)).collect();
         multi_host.sort_unstable();
-        let (mut multi_host, mut order) = (multi_host.into_iter().peekable(), Vec::with_capacity(fair.len()));
-        for (.., index) in fair {
+        let (mut multi_host, mut order) =
+            (multi_host.into_iter().peekable(), Vec::with_capacity(fair_share_order.len()));
+        for (.., index) in fair_share_order {
             let Some(own_rank) = rank(index) else {
                 order.push(index);
                 continue;
@@ -132,12 +133,12 @@ impl Queue {
         if !is_at_user_limit && self.entries.len() < WAITERS_MAX {
             return Some(());
         }
-        let is_expendable = |entry: &QueueEntry| !entry.is_active && (entry.request.user == *user || !is_at_user_limit);
-        let evicted = self.entries.iter().position(is_expendable).or_else(|| {
+        let is_evictable = |entry: &QueueEntry| !entry.is_active && (entry.request.user == *user || !is_at_user_limit);
+        let evicted = self.entries.iter().position(is_evictable).or_else(|| {
             let mut counts = BTreeMap::<&User, usize>::new();
             self.entries.iter().for_each(|entry| *counts.entry(&entry.request.user).or_default() += 1);
-            let (largest, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-            self.entries.iter().rposition(|entry| count > own_count + 1 && entry.request.user == *largest)
+            let (top_user, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+            self.entries.iter().rposition(|entry| count > own_count + 1 && entry.request.user == *top_user)
         })?;
         self.entries.remove(evicted);
         Some(())

@@ -40,7 +40,7 @@ impl Demand {
         self.fitting & ALL_GPUS_MASK != 0
     }
 
-    pub fn has_amounts(&self) -> bool {
+    pub fn needs_cpus_or_memory(&self) -> bool {
         self.cpus > 0 || self.free_memory_mib > 0
     }
 
@@ -50,7 +50,7 @@ impl Demand {
 
     /// Whether the two could need the same resource.
     pub fn competes_with(&self, other: &Self) -> bool {
-        self.fitting & other.fitting != 0 || self.has_amounts() && other.has_amounts()
+        self.fitting & other.fitting != 0 || self.needs_cpus_or_memory() && other.needs_cpus_or_memory()
     }
 }
 
@@ -96,7 +96,7 @@ impl Request {
             free_memory_mib: details.memory_mib.max(details.min_free_memory_mib),
         };
         // The job slot stands in for amounts, so a request that states them does not need it.
-        if demand.has_amounts() && claim.fitting == Claim::JOB_SLOT {
+        if demand.needs_cpus_or_memory() && claim.fitting == Claim::JOB_SLOT {
             (demand.fitting, demand.count) = (0, 0);
         }
         let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
@@ -113,8 +113,9 @@ impl Request {
     }
 
     /// Whether `number` is any attempt of this request.
-    pub fn has_waiter(&self, requester: NodeId, number: u64) -> bool {
-        let waiter = |number| RequestId::decode(number).map_or(number, |id| RequestId { attempt: 0, ..id }.encode());
-        self.requester == requester && waiter(self.number) == waiter(number)
+    pub fn is_from_waiter(&self, requester: NodeId, number: u64) -> bool {
+        let without_attempt_number =
+            |number| RequestId::decode(number).map_or(number, |id| RequestId { attempt: 0, ..id }.encode());
+        self.requester == requester && without_attempt_number(self.number) == without_attempt_number(number)
     }
 }

@@ -54,10 +54,16 @@ impl ReservationLedger {
     }
 
     /// The holder's process id equals `waiter`.
-    fn attach_holder(&mut self, second: u64, waiter: u32, running_on: u32) -> HoldReservationAnswer {
+    fn attach_holder(&mut self, second: u64, waiter: u32, active_gpu_mask: u32) -> HoldReservationAnswer {
         let (host, request) = (NodeId::from_u64(0), request_id(waiter).encode());
-        let hold =
-            HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count: 1, running_on, age_seconds: 0 };
+        let hold = HoldReservationRequest {
+            host,
+            request,
+            acceptable_gpus: 0xffff,
+            count: 1,
+            active_gpu_mask,
+            age_seconds: 0,
+        };
         self.hold(at_seconds(second), hold, ReservationOwner { uid: 1000, pid: Some(waiter), name: None })
     }
 }
@@ -119,7 +125,7 @@ impl TestJob {
         &self,
         ledger: &mut ReservationLedger,
         second: u64,
-        running_on: u32,
+        active_gpu_mask: u32,
         age_seconds: u32,
     ) -> HoldReservationAnswer {
         let (request, acceptable_gpus) = (self.claim.request, self.claim.fitting & !Claim::JOB_SLOT);
@@ -129,7 +135,7 @@ impl TestJob {
             request,
             acceptable_gpus,
             count,
-            running_on,
+            active_gpu_mask,
             age_seconds,
         };
         let owner = ReservationOwner { uid: 1000, pid: Some(self.number), name: Some(self.details.user.clone()) };
@@ -253,7 +259,7 @@ fn no_gpu_is_granted_during_restart_grace_period() {
     ledger.record_gpu_sample(at_seconds(0), (0b11, 0b11));
     assert_eq!(ledger.submit_claim(0, 1, claim(1, 1)), NotNow(0));
     assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(RETRY_SOON_BIT));
-    assert_eq!(ledger.attach_holder(1, 3, 0), HoldReservationAnswer::Settling);
+    assert_eq!(ledger.attach_holder(1, 3, 0), HoldReservationAnswer::NotReady);
     assert_eq!(ledger.attach_holder(4, 1, 0b01), held(0b01));
     assert_eq!(ledger.submit_claim(5, 1, job_claim(2)), Given(0b10));
 }
@@ -327,7 +333,7 @@ fn used_reservation_is_not_charged_to_the_requester() {
 }
 
 #[test]
-fn gpus_of_other_networks_are_not_granted() {
+fn gpus_reserved_by_other_networks_are_not_granted() {
     let mut ledger = ledger_with_free_gpus(0b0011);
     assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(0b01));
     ledger.set_foreign_gpus(at_seconds(1), 0b01);
@@ -338,7 +344,7 @@ fn gpus_of_other_networks_are_not_granted() {
 }
 
 #[test]
-fn reports_name_holders_only_if_shared() {
+fn reservations_include_user_names_only_if_sharing_is_enabled() {
     let mut ledger = full_ledger();
     for (is_shared, expected) in [(true, Some("ada")), (false, None)] {
         ledger.set_shares_user_names(is_shared);
@@ -410,7 +416,7 @@ proptest! {
                 }
                 LedgerAction::Hold { count } => {
                     let host = NodeId::from_u64(0);
-                    let hold = HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count, running_on: 0, age_seconds: 0 };
+                    let hold = HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count, active_gpu_mask: 0, age_seconds: 0 };
                     let answer = ledger.hold(at_seconds(now), hold, ReservationOwner::default());
                     let held = if let HoldReservationAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
                     if let Some(grant) = grants.iter_mut().find(|grant| grant.request == request) {

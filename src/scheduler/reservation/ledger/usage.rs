@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
 use std::time::Duration;
 
-use super::decay::weight_after;
+use super::decay::moving_average_weight;
 use super::request::User;
 
 const HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
@@ -38,14 +38,14 @@ pub(super) struct UsageAccounts(BTreeMap<User, Account>);
 impl UsageAccounts {
     /// Lets time pass at the current shares.
     pub fn advance(&mut self, elapsed: Duration) {
-        let weight = weight_after(elapsed.div_duration_f64(HALF_LIFE) * LN_2);
+        let weight = moving_average_weight(elapsed.div_duration_f64(HALF_LIFE) * LN_2);
         self.0.retain(|_, account| {
             account.past_share += (account.current_share - account.past_share) * weight;
             account.current_share > 0.0 || account.past_share >= PAST_SHARE_MIN
         });
         while self.0.len() > ACCOUNTS_MAX {
-            let least = self.shares().min_by(|a, b| a.1.total_cmp(&b.1)).map(|(user, _)| user.clone());
-            self.0.retain(|user, _| Some(user) != least.as_ref());
+            let lowest_share_user = self.shares().min_by(|a, b| a.1.total_cmp(&b.1)).map(|(user, _)| user.clone());
+            self.0.retain(|user, _| Some(user) != lowest_share_user.as_ref());
         }
     }
 

@@ -96,7 +96,7 @@ impl ReservationLedger {
     /// The number of requests that wait for GPUs, CPUs or memory, including those that sleep on their login hosts.
     #[must_use]
     pub fn waiting_count(&self) -> usize {
-        let needs_resources = |demand: &Demand| demand.has_gpus() || demand.has_amounts();
+        let needs_resources = |demand: &Demand| demand.has_gpus() || demand.needs_cpus_or_memory();
         (self.queue.active_requests())
             .filter(|request| !request.is_placeholder && needs_resources(&request.demand))
             .fold(0, |count: usize, request| count.saturating_add(request.followers as usize).saturating_add(1))
@@ -110,7 +110,7 @@ impl ReservationLedger {
     fn set_aside_parts(&self) -> impl Iterator<Item = Pool> {
         (self.plan.allotments.iter())
             .filter(|(index, allotment)| allotment.is_set_aside && self.queue.entries[*index].request.intent.set_aside)
-            .map(|(_, allotment)| allotment.kept)
+            .map(|(_, allotment)| allotment.withheld)
     }
 }
 

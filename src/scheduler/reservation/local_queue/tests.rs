@@ -3,8 +3,8 @@ use crate::model::job::Resources;
 
 const ADA: u32 = 1_000;
 
-fn at(seconds: u64) -> QueueTime {
-    QueueTime {
+fn at(seconds: u64) -> ClockReadings {
+    ClockReadings {
         now: Timestamp::ZERO.after(Duration::from_secs(seconds)),
         unix_micros: (1_800_000_000 + seconds) * MICROS_PER_SECOND,
     }
@@ -28,8 +28,8 @@ fn job(number: u64, shape: u64) -> JobRequest {
 }
 
 /// Process N registers job N, which was submitted as the Nth.
-fn report(queue: &mut LocalQueue, number: u32, reason: Option<WaitReason>, is_stuck: bool) -> QueuePosition {
-    let status = WaitStatus { submitted_unix_micros: number.into(), reason, is_stuck };
+fn report(queue: &mut LocalQueue, number: u32, reason: Option<WaitReason>, is_avoiding_hosts: bool) -> QueuePosition {
+    let status = WaitStatus { submitted_unix_micros: number.into(), reason, is_avoiding_hosts };
     queue.report_waiting(at(0), process(number), job(number.into(), 0), status).unwrap()
 }
 
@@ -59,7 +59,7 @@ fn advertised_count(queue: &LocalQueue) -> u32 {
 }
 
 #[test]
-fn leaving_wakes_only_the_next_request() {
+fn dequeue_wakes_only_the_next_request() {
     let mut queue = queue_of_commands(100);
     assert_eq!((turns(&queue), advertised_count(&queue)), (vec![1, 2, 3], 100));
     queue.dequeue(at(0), process(2), &[JobId::from_random(2)]);
@@ -68,7 +68,7 @@ fn leaving_wakes_only_the_next_request() {
 }
 
 #[test]
-fn older_request_takes_its_turn_back() {
+fn older_request_displaces_newest_active_request() {
     let mut queue = LocalQueue::default();
     for number in [7, 5, 6] {
         assert!(report(&mut queue, number, None, false).has_turn);
@@ -79,7 +79,7 @@ fn older_request_takes_its_turn_back() {
 }
 
 #[test]
-fn users_have_separate_turns_and_entries() {
+fn each_user_has_an_independent_queue() {
     let (mut queue, bob) = (queue_of_commands(10), QueueClient { uid: ADA + 1, ..process(1) });
     queue.enqueue(at(0), bob, vec![job(50, 0)]).unwrap();
     assert_eq!(queue.turns(at(0), bob), [JobId::from_random(50)]);
@@ -90,16 +90,16 @@ fn users_have_separate_turns_and_entries() {
 }
 
 #[test]
-fn many_shapes_share_a_bounded_number_of_turns() {
+fn active_requests_per_user_are_bounded() {
     let mut queue = LocalQueue::default();
     queue.enqueue(at(0), process(1), (0..400).map(|number| job(number, number / 10)).collect()).unwrap();
-    let first_of_each_shape: Vec<u64> = (0..TURNS_PER_USER_MAX as u64).map(|shape| shape * 10).collect();
-    assert_eq!(queue.turns(at(0), process(1)).len(), TURNS_PER_USER_MAX);
+    let first_of_each_shape: Vec<u64> = (0..ACTIVE_JOBS_PER_USER_MAX as u64).map(|shape| shape * 10).collect();
+    assert_eq!(queue.turns(at(0), process(1)).len(), ACTIVE_JOBS_PER_USER_MAX);
     assert_eq!((turns(&queue), advertised_count(&queue)), (first_of_each_shape, 400));
 }
 
 #[test]
-fn stuck_requests_let_later_ones_try() {
+fn stuck_requests_do_not_block_later_requests() {
     let mut queue = queue_of_commands(10);
     for number in 1..=4 {
         report(&mut queue, number, Some(WaitReason::Unreachable), true);
@@ -108,7 +108,7 @@ fn stuck_requests_let_later_ones_try() {
 }
 
 #[test]
-fn starting_detached_job_passes_its_turn_on() {
+fn starting_a_detached_job_activates_next_request() {
     let (mut queue, runner) = (LocalQueue::default(), process(99));
     queue.enqueue(at(0), runner, (1..=9).map(|number| job(number, 0)).collect()).unwrap();
     report(&mut queue, 1, Some(WaitReason::Starting), false);
@@ -131,7 +131,7 @@ fn dead_processes_leave_the_queue() {
 }
 
 #[test]
-fn stopped_process_is_passed_over_until_it_returns() {
+fn unresponsive_client_is_skipped_until_it_resumes() {
     let mut queue = queue_of_commands(4);
     let unwatched = QueueClient { pid: None, ..process(5) };
     queue.enqueue(at(0), unwatched, vec![job(5, 1)]).unwrap();
@@ -143,19 +143,19 @@ fn stopped_process_is_passed_over_until_it_returns() {
 }
 
 #[test]
-fn full_queue_refuses_only_new_jobs_of_its_user() {
+fn per_user_queue_limit_rejects_only_new_jobs() {
     let (mut queue, limit) = (LocalQueue::default(), WAITING_JOBS_PER_USER_MAX as u64);
     queue.enqueue(at(0), process(1), (1..limit).map(|number| job(number, 0)).collect()).unwrap();
     assert_eq!(queue.enqueue(at(0), process(1), vec![job(limit, 0), job(limit + 1, 0)]), Err(QueueFull));
     assert_eq!(queue.enqueue(at(0), process(2), vec![job(1, 0), job(limit, 0)]), Ok(()));
-    let status = WaitStatus { submitted_unix_micros: 0, reason: None, is_stuck: false };
+    let status = WaitStatus { submitted_unix_micros: 0, reason: None, is_avoiding_hosts: false };
     assert_eq!(queue.report_waiting(at(0), process(3), job(limit + 1, 0), status), Err(QueueFull));
     assert_eq!(queue.waiting_jobs(at(0).now).count(), WAITING_JOBS_PER_USER_MAX);
     assert_eq!(queue.enqueue(at(0), QueueClient { uid: 0, ..process(4) }, vec![job(1, 0)]), Ok(()));
 }
 
 #[test]
-fn displaced_processes_are_forgotten() {
+fn processes_tracked_per_job_are_bounded() {
     let mut queue = LocalQueue::default();
     (1..100).for_each(|pid| queue.enqueue(at(0), process(pid), vec![job(1, 0)]).unwrap());
     queue.tick(at(1), |_| true);

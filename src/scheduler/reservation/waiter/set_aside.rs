@@ -8,12 +8,12 @@ use crate::model::job::{AnswerDetails, WaitReason};
 use crate::model::{NodeId, Timestamp};
 
 /// If too few hosts are willing for this long, the others would idle in vain, and reach their time limits one after another.
-const SHORTAGE_DURATION_MAX: Duration = Duration::from_secs(10);
+const HOST_SHORTAGE_DURATION_MAX: Duration = Duration::from_secs(10);
 
 /// What the hosts that answer with details have said, and which of them are chosen.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SetAsideChoice {
-    hosts: BTreeMap<NodeId, Outlook>,
+pub(super) struct SetAsideHostSelector {
+    hosts: BTreeMap<NodeId, CandidateHost>,
     /// Since when too few hosts have been willing.
     shortage_since: Option<Timestamp>,
     /// A chosen host that has reached its time limit, until the user is told.
@@ -21,7 +21,7 @@ pub(super) struct SetAsideChoice {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Outlook {
+struct CandidateHost {
     details: AnswerDetails,
     heard_at: Timestamp,
     was_heard_this_round: bool,
@@ -29,78 +29,78 @@ struct Outlook {
     expiry_count: u32,
 }
 
-impl Outlook {
+impl CandidateHost {
     fn is_ready(&self) -> bool {
         self.was_heard_this_round && self.details.shortfall == Some(0)
     }
 }
 
-impl SetAsideChoice {
+impl SetAsideHostSelector {
     pub fn record_answer(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
-        let outlook = self.hosts.entry(host).or_default();
-        (outlook.heard_at, outlook.was_heard_this_round) = (now, true);
+        let candidate = self.hosts.entry(host).or_default();
+        (candidate.heard_at, candidate.was_heard_this_round) = (now, true);
         let Some(reason) = details.reason else {
-            outlook.details =
-                AnswerDetails { reason: None, shortfall: outlook.details.shortfall.map(|old| old.max(1)) };
+            candidate.details =
+                AnswerDetails { reason: None, shortfall: candidate.details.shortfall.map(|old| old.max(1)) };
             return;
         };
-        outlook.details = details;
+        candidate.details = details;
         if details.shortfall.is_none()
-            && std::mem::take(&mut outlook.is_chosen)
+            && std::mem::take(&mut candidate.is_chosen)
             && !matches!(reason, WaitReason::UserLimit | WaitReason::NoEligibleHost)
         {
-            outlook.expiry_count += 1;
+            candidate.expiry_count += 1;
             self.expired_host = Some(host);
         }
     }
 
     /// Records that `host` has granted the request. Returns false if it does not answer with details.
     pub fn record_grant(&mut self, host: NodeId) -> bool {
-        self.hosts.get_mut(&host).map(|outlook| outlook.details.shortfall = Some(0)).is_some()
+        self.hosts.get_mut(&host).map(|candidate| candidate.details.shortfall = Some(0)).is_some()
     }
 
     pub fn withdraw(&mut self, host: NodeId) {
-        if let Some(outlook) = self.hosts.get_mut(&host) {
-            (outlook.is_chosen, outlook.details.shortfall) = (false, None);
+        if let Some(candidate) = self.hosts.get_mut(&host) {
+            (candidate.is_chosen, candidate.details.shortfall) = (false, None);
         }
     }
 
     /// Chooses `count` of the `asked_count` hosts. A choice is kept, unless another host is ready. A host that has expired is
     /// tried last.
     pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
-        let older_count = asked_count.saturating_sub(self.hosts.len());
+        let legacy_host_count = asked_count.saturating_sub(self.hosts.len());
         let mut candidates = Vec::new();
-        for (host, outlook) in &mut self.hosts {
-            let was_chosen = std::mem::take(&mut outlook.is_chosen);
+        for (host, candidate) in &mut self.hosts {
+            let was_chosen = std::mem::take(&mut candidate.is_chosen);
             let is_current =
-                outlook.was_heard_this_round || was_chosen && now.since(outlook.heard_at) <= SET_ASIDE_SILENCE_MAX;
-            if let Some(shortfall) = outlook.details.shortfall.filter(|_| is_current) {
-                candidates.push(((shortfall > 0, !was_chosen, outlook.expiry_count, shortfall, *host), outlook));
+                candidate.was_heard_this_round || was_chosen && now.since(candidate.heard_at) <= SET_ASIDE_SILENCE_MAX;
+            if let Some(shortfall) = candidate.details.shortfall.filter(|_| is_current) {
+                candidates.push(((shortfall > 0, !was_chosen, candidate.expiry_count, shortfall, *host), candidate));
             }
         }
-        let is_short = candidates.len() + older_count < count;
-        self.shortage_since = is_short.then(|| self.shortage_since.unwrap_or(now));
-        if self.shortage_since.is_some_and(|since| now.since(since) >= SHORTAGE_DURATION_MAX) {
+        let has_too_few_hosts = candidates.len() + legacy_host_count < count;
+        self.shortage_since = has_too_few_hosts.then(|| self.shortage_since.unwrap_or(now));
+        if self.shortage_since.is_some_and(|since| now.since(since) >= HOST_SHORTAGE_DURATION_MAX) {
             return;
         }
         candidates.sort_unstable_by_key(|(key, _)| *key);
-        candidates.into_iter().take(count).for_each(|(_, outlook)| outlook.is_chosen = true);
+        candidates.into_iter().take(count).for_each(|(_, candidate)| candidate.is_chosen = true);
     }
 
     pub fn end_round(&mut self) {
-        self.hosts.values_mut().for_each(|outlook| outlook.was_heard_this_round = false);
+        self.hosts.values_mut().for_each(|candidate| candidate.was_heard_this_round = false);
     }
 
     pub fn is_chosen(&self, host: NodeId) -> bool {
-        self.hosts.get(&host).is_some_and(|outlook| outlook.is_chosen)
+        self.hosts.get(&host).is_some_and(|candidate| candidate.is_chosen)
     }
 
     pub fn chosen_hosts(&self) -> impl Iterator<Item = NodeId> {
-        self.hosts.iter().filter(|(_, outlook)| outlook.is_chosen).map(|(host, _)| *host)
+        self.hosts.iter().filter(|(_, candidate)| candidate.is_chosen).map(|(host, _)| *host)
     }
 
     pub fn ready_count(&self) -> usize {
-        self.hosts.values().filter(|outlook| outlook.is_ready()).count()
+        self.hosts.values().filter(|candidate| candidate.is_ready()).count()
     }
 
     pub fn reason(&self, host: NodeId) -> Option<WaitReason> {

@@ -174,7 +174,7 @@ fn host_without_new_report_is_suspected_despite_indirect_ack() {
 }
 
 #[test]
-fn indirect_ack_stops_pings_to_additionally_watched_host() {
+fn indirect_ack_stops_pings_to_unexpected_heartbeat_sender() {
     let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
@@ -230,7 +230,7 @@ fn ping_reply_ends_monitoring_of_unexpected_heartbeat_sender() {
 }
 
 #[test]
-fn host_watched_in_place_of_suspect_is_pinged_immediately() {
+fn newly_monitored_host_is_pinged_immediately_after_suspicion() {
     let mut harness = DetectorHarness::new(8);
     let (suspect, local_id) = (harness.fixture.id(7), harness.fixture.id(0));
     harness.fixture.add_suspicion(suspect, local_id);

@@ -35,7 +35,7 @@ fn delay_after_tick(fixture: &Fixture, interval: Duration) -> Duration {
 }
 
 #[test]
-fn sync_period_is_quarter_of_report_interval_minimum_5s() {
+fn sync_period_is_quarter_interval_with_5s_minimum() {
     let fixture = Fixture::new(2);
     for (interval, millis) in [(60, 15_000), (20, 5_000), (8, 5_000), (1, 5_000)] {
         let delay = delay_after_tick(&fixture, Duration::from_secs(interval)).as_millis();

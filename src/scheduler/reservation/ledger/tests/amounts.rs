@@ -32,7 +32,7 @@ fn load_of_finished_jobs_is_not_counted() {
 }
 
 #[test]
-fn memory_must_be_unreserved_and_measured_free() {
+fn memory_is_granted_only_if_unreserved_and_available() {
     let memory_job = |number| job("ada", number, 0).with(|details| details.memory_mib = 10_000);
     let mut ledger = ledger_with_free_gpus(0);
     assert!(memory_job(1).start(&mut ledger, 0));
@@ -46,16 +46,16 @@ fn memory_must_be_unreserved_and_measured_free() {
 }
 
 #[test]
-fn promised_memory_counts_for_a_minute() {
-    let free_job = |number| job("ada", number, 0).with(|details| details.min_free_memory_mib = 10_000);
+fn mem_free_request_counts_as_used_for_one_minute() {
+    let min_free_memory_job = |number| job("ada", number, 0).with(|details| details.min_free_memory_mib = 10_000);
     let mut ledger = ledger_with_free_gpus(0);
-    assert_eq!(count_starts(&mut ledger, 0, (1..4).map(free_job)), 1);
+    assert_eq!(count_starts(&mut ledger, 0, (1..4).map(min_free_memory_job)), 1);
     assert_eq!(ledger.reserved_resources(), Resources::default());
-    free_job(1).end(&mut ledger, 1);
-    assert_eq!(count_starts(&mut ledger, 1, (2..4).map(free_job)), 1);
+    min_free_memory_job(1).end(&mut ledger, 1);
+    assert_eq!(count_starts(&mut ledger, 1, (2..4).map(min_free_memory_job)), 1);
     for (second, starts) in [(60, false), (61, true)] {
         ledger.record_host_sample(at_seconds(second), IDLE_HOST);
-        assert_eq!(free_job(3).start(&mut ledger, second), starts);
+        assert_eq!(min_free_memory_job(3).start(&mut ledger, second), starts);
     }
 }
 
@@ -69,7 +69,7 @@ fn cpus_are_set_aside_for_a_large_request() {
 }
 
 #[test]
-fn hopeless_or_gpu_bound_request_keeps_no_cpus() {
+fn unsatisfiable_or_gpu_blocked_request_sets_no_cpus_aside() {
     for waiting in [cpu_job("bob", 10, 5), job("bob", 10, 1).with(|details| details.cpus = 4)] {
         let mut ledger = full_ledger();
         assert!(!waiting.setting_aside().start(&mut ledger, 0));
@@ -78,7 +78,7 @@ fn hopeless_or_gpu_bound_request_keeps_no_cpus() {
 }
 
 #[test]
-fn amounts_wait_for_the_first_sample() {
+fn cpus_are_not_granted_before_first_host_sample() {
     let mut ledger = ReservationLedger::new(Timestamp::ZERO);
     assert_eq!(cpu_job("ada", 1, 1).ask(&mut ledger, 0).0, NotNow(RETRY_SOON_BIT));
     ledger.record_host_sample(at_seconds(0), IDLE_HOST);
@@ -86,7 +86,7 @@ fn amounts_wait_for_the_first_sample() {
 }
 
 #[test]
-fn jobs_without_amounts_are_held_at_once() {
+fn jobs_without_resources_register_immediately_up_to_user_limit() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     let limit = HOLDS_PER_USER_MAX as u32;
     assert!((0..limit).all(|number| job("ada", number, 0).hold(&mut ledger, 0, 0, 0) == held(0)));

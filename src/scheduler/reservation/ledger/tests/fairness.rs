@@ -2,18 +2,18 @@ use super::super::queue::{WAITERS_MAX, WAITERS_PER_USER_MAX};
 use super::*;
 
 #[test]
-fn newcomer_gets_the_next_released_gpu() {
+fn released_gpu_goes_to_user_with_least_usage() {
     let mut ledger = full_ledger();
-    let (sweep, newcomer) = (job("ada", 10, 1), job("bob", 11, 1));
-    assert_eq!(sweep.reason(&mut ledger, 1), Some(WaitReason::Gpus));
+    let (heavy_user_job, newcomer) = (job("ada", 10, 1), job("bob", 11, 1));
+    assert_eq!(heavy_user_job.reason(&mut ledger, 1), Some(WaitReason::Gpus));
     assert_eq!(newcomer.ask(&mut ledger, 2).0, NotNow(0));
     job("ada", 0, 1).end(&mut ledger, 3);
-    assert_eq!(sweep.reason(&mut ledger, 3), Some(WaitReason::EarlierJobs));
+    assert_eq!(heavy_user_job.reason(&mut ledger, 3), Some(WaitReason::EarlierJobs));
     assert!(newcomer.start(&mut ledger, 3));
 }
 
 #[test]
-fn own_requests_are_served_by_age() {
+fn requests_of_one_user_are_served_oldest_first() {
     let mut ledger = full_ledger();
     let (older, newer) = (job("ada", 10, 1), job("ada", 11, 1));
     assert!(!newer.start(&mut ledger, 1) && !older.start(&mut ledger, 2));
@@ -22,32 +22,32 @@ fn own_requests_are_served_by_age() {
 }
 
 #[test]
-fn past_use_halves_every_day() {
+fn fair_share_usage_has_one_day_half_life() {
     let mut ledger = full_ledger();
     let day = 24 * 3_600;
     (0..4).for_each(|number| job("ada", number, 1).end(&mut ledger, day));
-    let mut skipping = ledger.clone();
-    skipping.skip_quiet_time(24 * HOUR);
+    let mut fast_forwarded_ledger = ledger.clone();
+    fast_forwarded_ledger.fast_forward(24 * HOUR);
     for minute in 1..=24 * 60 {
         ledger.end_dead_reservations(at_seconds(day + minute * 60), |_| true);
     }
-    for ledger in [ledger, skipping] {
+    for ledger in [ledger, fast_forwarded_ledger] {
         let shares: Vec<_> = ledger.user_shares().collect();
         assert!(matches!(shares[..], [("ada", share)] if (share - 0.25).abs() < 1e-6), "{shares:?}");
     }
 }
 
 #[test]
-fn brief_past_use_decides_on_a_single_gpu() {
+fn brief_past_usage_lowers_priority_on_single_gpu_host() {
     let mut ledger = ledger_with_free_gpus(1);
-    let (running, sweep, newcomer) = (job("ada", 0, 1), job("ada", 1, 1), job("bob", 2, 1));
-    assert!(running.start(&mut ledger, 0) && !sweep.start(&mut ledger, 0) && !newcomer.start(&mut ledger, 0));
+    let (running, heavy_user_job, newcomer) = (job("ada", 0, 1), job("ada", 1, 1), job("bob", 2, 1));
+    assert!(running.start(&mut ledger, 0) && !heavy_user_job.start(&mut ledger, 0) && !newcomer.start(&mut ledger, 0));
     running.end(&mut ledger, 1);
-    assert!(!sweep.start(&mut ledger, 2) && newcomer.start(&mut ledger, 2));
+    assert!(!heavy_user_job.start(&mut ledger, 2) && newcomer.start(&mut ledger, 2));
 }
 
 #[test]
-fn login_as_another_account_charges_both() {
+fn usage_is_charged_to_both_submitter_and_login_account() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     assert_eq!(job("ada", 1, 2).ask(&mut ledger, 0).0, Given(0b11));
     job("shared", 1, 2).hold(&mut ledger, 0, 0, 0);
@@ -55,7 +55,7 @@ fn login_as_another_account_charges_both() {
 }
 
 #[test]
-fn older_login_hosts_take_turns() {
+fn legacy_claims_are_shared_fairly_between_submitting_hosts() {
     let mut ledger = ledger_with_free_gpus(0b11);
     assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(0b01));
     assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), Given(0b10));
@@ -85,7 +85,7 @@ fn queue_limits_leave_room_for_other_users() {
 }
 
 #[test]
-fn waiting_count_includes_sleeping_requests() {
+fn waiting_count_includes_requests_queued_on_submitting_host() {
     let mut ledger = full_ledger();
     job("ada", 10, 1).ask(&mut ledger, 0);
     job("ada", 11, 1).with(|details| details.followers = 998).ask(&mut ledger, 0);
@@ -106,7 +106,7 @@ fn gpu_limit_applies_to_each_user() {
 }
 
 #[test]
-fn job_longer_than_the_limit_is_refused() {
+fn job_exceeding_max_job_time_is_refused() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     ledger.set_limits(HostLimits { max_job_time_seconds: Some(60), ..HostLimits::default() });
     for (number, limit, starts) in [(1, Some(61), false), (2, Some(60), true), (3, None, true)] {
@@ -118,7 +118,7 @@ fn job_longer_than_the_limit_is_refused() {
 }
 
 #[test]
-fn throttling_is_not_reported_as_a_limit() {
+fn throttled_user_gets_earlier_jobs_as_wait_reason() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     for number in 0..5 {
         assert_eq!(job("ada", number, 4).ask(&mut ledger, u64::from(number) * 120).0, Given(0b1111));

@@ -4,7 +4,7 @@ use super::amounts::cpu_job;
 use super::*;
 
 #[test]
-fn amounts_are_restored_after_a_restart() {
+fn cpu_and_memory_reservations_are_restored_after_restart() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_host_sample(at_seconds(0), HostSample { load: 3.0, ..IDLE_HOST });
     assert_eq!(cpu_job("bob", 2, 1).ask(&mut ledger, 0).0, NotNow(RETRY_SOON_BIT));
@@ -15,7 +15,7 @@ fn amounts_are_restored_after_a_restart() {
 }
 
 #[test]
-fn slow_holder_displaces_a_grant_after_a_restart() {
+fn late_restored_reservation_overrides_grant_made_after_restart() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_gpu_sample(at_seconds(0), (1, 1));
     assert_eq!(job("bob", 2, 1).ask(&mut ledger, 30).0, Given(1));
@@ -25,7 +25,7 @@ fn slow_holder_displaces_a_grant_after_a_restart() {
 }
 
 #[test]
-fn restoring_cannot_take_held_granted_or_awaited_gpus() {
+fn restored_reservation_cannot_take_gpus_assigned_to_other_jobs() {
     let mut ledger = ledger_with_free_gpus(0b0111);
     assert!(job("ada", 1, 1).start(&mut ledger, 0));
     assert_eq!(job("ada", 2, 1).ask(&mut ledger, 0).0, Given(0b0010));
@@ -38,7 +38,7 @@ fn restoring_cannot_take_held_granted_or_awaited_gpus() {
 }
 
 #[test]
-fn restoring_cannot_take_awaited_cpus() {
+fn restored_reservation_cannot_take_cpus_from_queued_job() {
     let mut ledger = ledger_with_free_gpus(0);
     assert!(cpu_job("ada", 1, 2).start(&mut ledger, 0) && !cpu_job("ada", 2, 4).start(&mut ledger, 0));
     assert_eq!(cpu_job("bob", 3, 2).hold(&mut ledger, 1, Claim::JOB_SLOT, 9_999), held(0));
@@ -46,7 +46,7 @@ fn restoring_cannot_take_awaited_cpus() {
 }
 
 #[test]
-fn only_an_expired_grant_precedes_the_waiters() {
+fn only_job_with_expired_grant_may_bypass_queue() {
     let mut ledger = ledger_with_free_gpus(0b11);
     assert_eq!(job("ada", 1, 1).ask(&mut ledger, 0).0, Given(1));
     assert!(!job("bob", 2, 3).setting_aside().start(&mut ledger, 121));

@@ -22,17 +22,17 @@ fn only_the_chosen_host_sets_gpus_aside() {
 #[test]
 fn small_requests_do_not_overtake_a_large_one() {
     let mut ledger = full_ledger();
-    let (sweep, large) = (job("ada", 10, 1), job("bob", 11, 3).setting_aside());
+    let (small_job, large) = (job("ada", 10, 1), job("bob", 11, 3).setting_aside());
     for (number, set_aside) in [(0, 0), (1, 0b001), (2, 0b011)] {
-        assert!(!large.start(&mut ledger, 1) && !sweep.start(&mut ledger, 1));
+        assert!(!large.start(&mut ledger, 1) && !small_job.start(&mut ledger, 1));
         assert_eq!(ledger.set_aside_gpus(), set_aside);
         job("ada", number, 1).end(&mut ledger, 1);
     }
-    assert!(!sweep.start(&mut ledger, 2) && large.start(&mut ledger, 2));
+    assert!(!small_job.start(&mut ledger, 2) && large.start(&mut ledger, 2));
 }
 
 #[test]
-fn set_aside_survives_two_minutes_of_silence() {
+fn gpus_stay_set_aside_two_minutes_after_last_claim() {
     let mut ledger = ledger_with_long_job();
     job("bob", 1, 4).setting_aside().ask(&mut ledger, 0);
     assert_eq!(job("ada", 2, 1).reason(&mut ledger, 120), Some(WaitReason::SetAside));
@@ -40,7 +40,7 @@ fn set_aside_survives_two_minutes_of_silence() {
 }
 
 #[test]
-fn time_limit_doubles_and_belongs_to_the_host() {
+fn set_aside_timeout_is_per_host_and_doubles_on_expiry() {
     let mut ledger = ledger_with_long_job();
     let mut changes = Vec::new();
     for hour in 0..200 {
@@ -49,35 +49,35 @@ fn time_limit_doubles_and_belongs_to_the_host() {
             let shortfall = job(user, number, 4).setting_aside().ask(&mut ledger, 0).1.shortfall;
             assert!(number == 2 || shortfall.is_some() == (ledger.set_aside_gpus() != 0));
         }
-        ledger.skip_quiet_time(HOUR);
+        ledger.fast_forward(HOUR);
         changes.extend((was_set_aside != (ledger.set_aside_gpus() != 0)).then_some(hour + 1));
     }
     assert_eq!(changes, [1, 12, 36, 60, 108, 156]);
 }
 
 #[test]
-fn pause_ends_with_the_job_that_caused_it() {
+fn setting_aside_resumes_when_blocking_job_ends() {
     let mut ledger = ledger_with_long_job();
     let large = job("bob", 1, 4).setting_aside();
     large.ask(&mut ledger, 0);
-    ledger.skip_quiet_time(12 * HOUR);
+    ledger.fast_forward(12 * HOUR);
     assert!(job("ada", 2, 1).start(&mut ledger, 0));
     job("ada", 0, 1).end(&mut ledger, 1);
     assert_eq!(ledger.set_aside_gpus(), 0b1101);
 }
 
 #[test]
-fn host_that_frees_nothing_sends_the_waiter_away() {
+fn host_declines_to_set_aside_after_timeout_without_progress() {
     let mut ledger = full_ledger();
     let large = job("bob", 10, 4).setting_aside();
     assert!(large.ask(&mut ledger, 0).1.shortfall.is_some());
-    ledger.skip_quiet_time(12 * HOUR);
+    ledger.fast_forward(12 * HOUR);
     assert_eq!(large.ask(&mut ledger, 1).1.shortfall, None);
     assert!(job("bob", 10, 4).ask(&mut ledger, 2).1.shortfall.is_some());
 }
 
 #[test]
-fn probe_is_answered_without_a_grant() {
+fn probe_claim_sets_gpu_aside_without_granting_it() {
     let mut ledger = ledger_with_free_gpus(1);
     let (answer, details) = two_host_probe("bob", 1).setting_aside().ask(&mut ledger, 0);
     assert_eq!((answer, details.shortfall), (NotNow(0), Some(0)));
@@ -86,7 +86,7 @@ fn probe_is_answered_without_a_grant() {
 }
 
 #[test]
-fn probe_keeps_a_gpu_briefly_unless_chosen() {
+fn probe_claim_without_set_aside_blocks_gpu_for_five_seconds() {
     let mut ledger = ledger_with_free_gpus(1);
     for (second, is_released) in [(0, false), (5, false), (6, true)] {
         two_host_probe("bob", 1).ask(&mut ledger, second);
@@ -95,17 +95,17 @@ fn probe_keeps_a_gpu_briefly_unless_chosen() {
 }
 
 #[test]
-fn returned_grant_stays_set_aside() {
+fn gpu_released_by_waiting_multi_host_job_stays_set_aside() {
     let mut ledger = ledger_with_free_gpus(1);
-    let taking = job("bob", 1, 1).with(|details| details.hosts = 2);
-    assert_eq!(taking.ask(&mut ledger, 0).0, Given(1));
-    let claim = Claim { waits: true, ..taking.claim.cancellation() };
+    let two_host_job = job("bob", 1, 1).with(|details| details.hosts = 2);
+    assert_eq!(two_host_job.ask(&mut ledger, 0).0, Given(1));
+    let claim = Claim { waits: true, ..two_host_job.claim.cancellation() };
     TestJob { claim, ..two_host_probe("bob", 1).setting_aside() }.ask(&mut ledger, 0);
     assert_eq!(job("bob", 2, 1).reason(&mut ledger, 1), Some(WaitReason::SetAside));
 }
 
 #[test]
-fn hosts_agree_on_competing_multi_host_requests() {
+fn multi_host_request_order_ignores_local_usage_history() {
     for past_user in ["ada", "bob"] {
         let mut ledger = ledger_with_free_gpus(1);
         assert!(job(past_user, 0, 1).start(&mut ledger, 0));
